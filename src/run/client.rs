@@ -191,8 +191,8 @@ mod tests {
 
     use super::*;
 
-    /// The answer of an API server that sends a line, and then nothing more.
-    async fn silent(watches: &Watches, uri: &str) -> Result<Response<Body>, BoxError> {
+    /// Requests `uri` from a mock API server that sends one line and then stalls.
+    async fn get_from_stalling_server(watches: &Watches, uri: &str) -> Result<Response<Body>, BoxError> {
         let service = tower::service_fn(|_: Request<()>| async {
             let line = stream::iter([Ok::<_, BoxError>("{}\n")]).chain(stream::pending());
             Ok::<_, BoxError>(Response::new(Body::from_stream(line)))
@@ -203,7 +203,7 @@ mod tests {
 
     /// `forward` and `soroban-limits` need WebSockets.
     #[tokio::test]
-    async fn a_connection_through_a_proxy_can_be_upgraded() {
+    async fn connection_through_a_proxy_can_be_upgraded_to_websocket() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut config = Config::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
         config.proxy_url = Some(config.cluster_url.clone());
@@ -215,32 +215,40 @@ mod tests {
                 stream.write_all(response.as_bytes()).await.unwrap();
             }
         });
+
         let request = Request::get("/")
             .header("upgrade", "websocket")
             .body(Vec::new().into())
             .unwrap();
         let response = client(config).unwrap().build().send(request).await.unwrap();
+
         let mut upgraded = TokioIo::new(hyper::upgrade::on(response).await.unwrap());
         assert_eq!(upgraded.read_u8().await.unwrap(), b'!');
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_lasts_until_it_is_replaced() {
-        let watches = Watches::default();
-        let mut body = silent(&watches, "/api/v1/pods?&watch=true").await.unwrap().into_body();
-        assert!(body.frame().await.is_some());
+    async fn idle_watch_stays_open_until_watches_are_replaced() {
         let hour = Duration::from_secs(3600);
-        assert!(timeout(hour, body.frame()).await.is_err());
+        let watches = Watches::default();
+        let open_watch = || get_from_stalling_server(&watches, "/api/v1/pods?&watch=true");
+
+        let mut first = open_watch().await.unwrap().into_body();
+        assert!(first.frame().await.is_some());
+        assert!(timeout(hour, first.frame()).await.is_err());
+
         watches.replace();
-        assert!(body.frame().await.is_none());
-        let mut next = silent(&watches, "/api/v1/pods?&watch=true").await.unwrap().into_body();
-        assert!(next.frame().await.is_some());
-        assert!(timeout(hour, next.frame()).await.is_err(), "it is a new one");
+        assert!(first.frame().await.is_none());
+
+        let mut second = open_watch().await.unwrap().into_body();
+        assert!(second.frame().await.is_some());
+        assert!(timeout(hour, second.frame()).await.is_err(), "a later watch stays open");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn any_other_answer_arrives_whole_or_fails() {
-        let error = silent(&Watches::default(), "/api/v1/pods").await.unwrap_err();
+    async fn list_request_times_out_when_the_body_stalls() {
+        let error = get_from_stalling_server(&Watches::default(), "/api/v1/pods")
+            .await
+            .unwrap_err();
         assert!(error.is::<tokio::time::error::Elapsed>(), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Tests: when a replica may acquire the Lease, and when history went back.
+//! Tests leader election: when a replica may acquire the Lease, and how long the leader keeps it.
 
 use futures::FutureExt as _;
 use jiff::Timestamp;
@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use super::*;
 
 #[tokio::test]
-async fn an_older_lease_shows_that_history_went_back() {
-    let noted = |versions: &[&str]| {
+async fn lower_resource_version_is_detected_as_an_etcd_restore() {
+    let went_back = |versions: &[&str]| {
         let history = VersionHistory::default();
         for version in versions {
             let mut lease = Lease::default();
@@ -16,109 +16,120 @@ async fn an_older_lease_shows_that_history_went_back() {
         }
         history.went_back.notified().now_or_never().is_some()
     };
-    assert!(!noted(&["7", "7", "9", "10"]));
-    assert!(noted(&["7", "10", "9"]));
-    assert!(!noted(&["7", "of another form"]));
+
+    assert!(!went_back(&["7", "7", "9", "10"]));
+    assert!(went_back(&["7", "10", "9"]));
+    assert!(!went_back(&["7", "of another form"]));
 }
 
-const MINE: Duration = Duration::from_secs(15);
+/// The lease duration of the replica under test, which is called `me`.
+const LEASE_DURATION: Duration = Duration::from_secs(15);
 
-fn lease(holder: Option<&str>, renewed: i64, seconds: Option<i32>) -> LeaseSpec {
+fn lease(holder: Option<&str>, renewed_at: i64, duration_seconds: Option<i32>) -> LeaseSpec {
     LeaseSpec {
         holder_identity: holder.map(str::to_owned),
-        renew_time: Some(MicroTime(Timestamp::from_second(renewed).unwrap())),
-        lease_duration_seconds: seconds,
+        renew_time: Some(MicroTime(Timestamp::from_second(renewed_at).unwrap())),
+        lease_duration_seconds: duration_seconds,
         ..LeaseSpec::default()
     }
 }
 
 #[test]
-fn a_lease_without_a_holder_or_our_own_is_acquired_at_once() {
-    let now = Instant::now();
+fn lease_is_acquired_at_once_when_free_or_held_by_this_replica() {
+    let may_acquire =
+        |spec: &LeaseSpec| ObservedLease::default().may_acquire(spec, "me", LEASE_DURATION, Instant::now());
+
     for holder in [None, Some(""), Some("me")] {
-        assert!(
-            ObservedLease::default().may_acquire(&lease(holder, 0, Some(15)), "me", MINE, now),
-            "{holder:?}"
+        assert!(may_acquire(&lease(holder, 0, Some(15))), "{holder:?}");
+    }
+    assert!(may_acquire(&LeaseSpec::default()));
+}
+
+#[test]
+fn lease_expires_after_the_holders_duration_without_renewal() {
+    let start = Instant::now();
+    let mut observed = ObservedLease::default();
+
+    // Clocks differ, so only a change of the renew time counts, even if the time goes backwards.
+    for (step, second, holder, renewed_at, expected) in [
+        ("first seen", 0, "other", 0, false),
+        ("9 s without renewal", 9, "other", 0, false),
+        ("renewed", 11, "other", -5, false),
+        ("9 s after renewal", 20, "other", -5, false),
+        ("10 s after renewal", 21, "other", -5, true),
+        ("new holder restarts the wait", 22, "third", -5, false),
+    ] {
+        let spec = lease(Some(holder), renewed_at, Some(10));
+        let now = start + Duration::from_secs(second);
+        assert_eq!(
+            observed.may_acquire(&spec, "me", LEASE_DURATION, now),
+            expected,
+            "{step}"
         );
     }
-    assert!(ObservedLease::default().may_acquire(&LeaseSpec::default(), "me", MINE, now));
 }
 
 #[test]
-fn a_holder_is_deposed_only_after_its_own_lease_duration_without_a_renewal() {
+fn lease_without_a_valid_duration_expires_after_the_local_duration() {
     let start = Instant::now();
-    let after = |seconds| start + Duration::from_secs(seconds);
-    let mut seen = ObservedLease::default();
-    // Its renew time does not count: clocks differ.
-    assert!(!seen.may_acquire(&lease(Some("other"), 0, Some(10)), "me", MINE, start));
-    assert!(!seen.may_acquire(&lease(Some("other"), 0, Some(10)), "me", MINE, after(9)));
-    // A renewal, although its time goes backwards.
-    assert!(!seen.may_acquire(&lease(Some("other"), -5, Some(10)), "me", MINE, after(11)));
-    assert!(!seen.may_acquire(&lease(Some("other"), -5, Some(10)), "me", MINE, after(20)));
-    assert!(seen.may_acquire(&lease(Some("other"), -5, Some(10)), "me", MINE, after(21)));
-    // Another holder restarts the wait.
-    assert!(!seen.may_acquire(&lease(Some("third"), -5, Some(10)), "me", MINE, after(22)));
-}
+    for duration in [None, Some(-1)] {
+        let spec = lease(Some("other"), 0, duration);
+        let mut observed = ObservedLease::default();
+        let mut may_acquire_after =
+            |elapsed: Duration| observed.may_acquire(&spec, "me", LEASE_DURATION, start + elapsed);
 
-#[test]
-fn a_holder_without_a_valid_duration_gets_our_own() {
-    let start = Instant::now();
-    for seconds in [None, Some(-1)] {
-        let mut seen = ObservedLease::default();
-        let spec = lease(Some("other"), 0, seconds);
-        assert!(!seen.may_acquire(&spec, "me", MINE, start));
-        assert!(!seen.may_acquire(&spec, "me", MINE, start + Duration::from_secs(14)));
-        assert!(seen.may_acquire(&spec, "me", MINE, start + MINE), "{seconds:?}");
+        assert!(!may_acquire_after(Duration::ZERO), "{duration:?}");
+        assert!(!may_acquire_after(Duration::from_secs(14)), "{duration:?}");
+        assert!(may_acquire_after(LEASE_DURATION), "{duration:?}");
     }
 }
 
 #[test]
-fn another_leader_is_logged_once() {
-    let mut seen = ObservedLease::default();
-    assert_eq!(
-        seen.new_holder(&lease(Some("other"), 0, None)).as_deref(),
-        Some("other")
-    );
-    assert_eq!(seen.new_holder(&lease(Some("other"), 1, None)), None);
-    assert_eq!(seen.new_holder(&lease(None, 1, None)), None);
-    assert_eq!(
-        seen.new_holder(&lease(Some("other"), 2, None)).as_deref(),
-        Some("other")
-    );
+fn new_holder_is_reported_once_per_change() {
+    let mut observed = ObservedLease::default();
+    let mut new_holder = |holder, renewed_at| observed.new_holder(&lease(holder, renewed_at, None));
+
+    assert_eq!(new_holder(Some("other"), 0).as_deref(), Some("other"));
+    assert_eq!(new_holder(Some("other"), 1), None, "renewed");
+    assert_eq!(new_holder(None, 1), None, "released");
+    assert_eq!(new_holder(Some("other"), 2).as_deref(), Some("other"));
 }
 
 #[test]
-fn a_holder_stops_before_it_can_be_deposed() {
+fn renew_deadline_allows_retries_and_ends_before_the_lease_expires() {
     for seconds in [1, 15, 3600] {
         let duration = Duration::from_secs(seconds);
-        // Three renewals may fail, and the others look no later than a pause after the holder stopped.
-        assert!(renew_interval(duration) * 3 < renew_deadline(duration));
-        assert!(renew_deadline(duration) + renew_interval(duration) < duration);
+        // Three renewals may fail, and the leader stops more than one interval before another replica can take over.
+        assert!(renew_interval(duration) * 3 < renew_deadline(duration), "{seconds} s");
+        assert!(
+            renew_deadline(duration) + renew_interval(duration) < duration,
+            "{seconds} s"
+        );
     }
 }
 
-/// An API server with one Lease, ours, that takes this long for each answer, and never answers the renewals with these
-/// numbers.
-fn slow_and_silent_at(latency: Duration, silent: &'static [usize]) -> Election {
+/// Returns an election whose mock API server shows `me` as the holder, and responds after `latency`.
+/// Renewals are counted from 1, and those in `hanging_renewals` get no response.
+fn mock_election(latency: Duration, hanging_renewals: &'static [usize]) -> Election {
     let mut renewals = 0;
     let service = tower::service_fn(move |request: axum::http::Request<kube::client::Body>| {
         let is_renewal = request.method() == axum::http::Method::PATCH;
         renewals += usize::from(is_renewal);
-        let answers = !(is_renewal && silent.contains(&renewals));
+        let hangs = is_renewal && hanging_renewals.contains(&renewals);
         async move {
-            if !answers {
+            if hangs {
                 std::future::pending::<()>().await;
             }
             sleep(latency).await;
-            let ours = json!({ labels::MANAGED_BY: labels::OPERATOR });
-            let lease =
-                json!({ "metadata": { "resourceVersion": "1", "labels": ours }, "spec": { "holderIdentity": "me" } });
+            let managed_by = json!({ labels::MANAGED_BY: labels::OPERATOR });
+            let metadata = json!({ "resourceVersion": "1", "labels": managed_by });
+            let lease = json!({ "metadata": metadata, "spec": { "holderIdentity": "me" } });
             let body = kube::client::Body::from(lease.to_string().into_bytes());
             Ok::<_, tower::BoxError>(axum::http::Response::new(body))
         }
     });
     let config = LeaderConfig {
-        lease_duration: MINE,
+        lease_duration: LEASE_DURATION,
         pod_name: Some("me".to_owned()),
     };
     Election::new(
@@ -132,11 +143,11 @@ fn slow_and_silent_at(latency: Duration, silent: &'static [usize]) -> Election {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_hanging_renewal_keeps_the_lead_and_many_lose_it() {
+async fn leadership_survives_single_hanging_renewals_but_not_a_series() {
     let hour = Duration::from_secs(3600);
-    let held = async |silent| {
+    let time_as_leader = async |hanging_renewals| {
         let start = Instant::now();
-        let election = slow_and_silent_at(Duration::ZERO, silent);
+        let election = mock_election(Duration::ZERO, hanging_renewals);
         let held = HeldLease {
             since: start,
             version: None,
@@ -144,23 +155,28 @@ async fn one_hanging_renewal_keeps_the_lead_and_many_lose_it() {
         let _ = tokio::time::timeout(hour, election.keep_renewing(held)).await;
         start.elapsed()
     };
-    assert!(held(&[3, 7]).await >= hour);
-    let longest = Duration::from_secs(6) + renew_deadline(MINE);
-    let until_lost = held(&[3, 4, 5, 6, 7, 8, 9]).await;
+
+    assert!(time_as_leader(&[3, 7]).await >= hour);
+
+    let last_renewal = Duration::from_secs(6);
+    let lost_after = time_as_leader(&[3, 4, 5, 6, 7, 8, 9]).await;
+    assert!(lost_after > last_renewal, "{lost_after:?}");
     assert!(
-        until_lost > Duration::from_secs(6) && until_lost <= longest,
-        "{until_lost:?}"
+        lost_after <= last_renewal + renew_deadline(LEASE_DURATION),
+        "{lost_after:?}"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_api_server_that_takes_three_seconds_for_each_answer_does_not_cost_the_lead() {
-    let election = slow_and_silent_at(Duration::from_millis(3400), &[]);
-    let mut started = 0;
+async fn leadership_survives_a_slow_api_server() {
+    let election = mock_election(Duration::from_millis(3400), &[]);
+    let mut terms = 0;
     let work = || {
-        started += 1;
+        terms += 1;
         std::future::pending()
     };
+
     let _ = tokio::time::timeout(Duration::from_secs(3600), election.campaign(work)).await;
-    assert_eq!(started, 1);
+
+    assert_eq!(terms, 1);
 }

@@ -214,8 +214,8 @@ mod tests {
 
     use super::*;
 
-    const DURATION: Duration = Duration::from_secs(15);
-    const PAUSE: Duration = Duration::from_secs(3);
+    const LEASE_DURATION: Duration = Duration::from_secs(15);
+    const INTERVAL: Duration = Duration::from_secs(3);
 
     fn event(holder: &str, renewed: i64) -> Event<Lease> {
         let spec = serde_json::json!({
@@ -225,10 +225,10 @@ mod tests {
         Event::Apply(serde_json::from_value(serde_json::json!({ "metadata": {}, "spec": spec })).unwrap())
     }
 
-    /// A watch with one of these events every 3 s, and nothing more afterwards.
+    /// Returns a watch that delivers one event per `INTERVAL`, and then stalls.
     fn watch(events: Vec<watcher::Result<Event<Lease>>>) -> LeaseWatch {
         let events = stream::iter(events).then(|event| async {
-            sleep(PAUSE).await;
+            sleep(INTERVAL).await;
             event
         });
         LeaseWatch {
@@ -241,35 +241,41 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewed_lease_is_left_alone_until_its_holder_is_silent_or_releases_it() {
-        let renewed = || (1..=9).map(|renewed| Ok(event("other", renewed))).collect::<Vec<_>>();
-        let released = || renewed().into_iter().chain([Ok(event("", 10))]).collect();
-        let broken = || vec![Err(watcher::Error::NoResourceVersion)];
-        for (name, events, seconds, silent) in [
-            ("silent", renewed(), 9 * 3 + 15, true),
-            ("released", released(), 10 * 3, false),
-            ("without a watch", broken(), 3, false),
+    async fn wait_ends_when_lease_expires_or_is_released_or_watch_fails() {
+        let renewals = || (1..=9).map(|second| Ok(event("other", second))).collect::<Vec<_>>();
+        let released = renewals().into_iter().chain([Ok(event("", 10))]).collect();
+        let failed = vec![Err(watcher::Error::NoResourceVersion)];
+
+        for (case, events, expected_seconds, expected_timeout) in [
+            ("renewals stop", renewals(), 9 * 3 + 15, true),
+            ("holder releases the Lease", released, 10 * 3, false),
+            ("watch fails", failed, 3, false),
         ] {
-            let (start, mut observed) = (Instant::now(), ObservedLease::default());
-            let was_silent = watch(events)
-                .wait_until_available(&mut observed, "me", DURATION, PAUSE)
+            let start = Instant::now();
+            let timed_out = watch(events)
+                .wait_until_available(&mut ObservedLease::default(), "me", LEASE_DURATION, INTERVAL)
                 .await;
-            assert_eq!((start.elapsed().as_secs(), was_silent), (seconds, silent), "{name}");
+
+            assert_eq!(start.elapsed().as_secs(), expected_seconds, "{case}");
+            assert_eq!(timed_out, expected_timeout, "{case}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_watch_is_replaced_with_all_others_once_a_minute() {
+    async fn stalled_lease_watch_reconnects_all_watches_once_a_minute() {
         let mut renewals = watch(vec![Ok(event("me", 1))]);
         let mut replaced = renewals.watches.subscribe();
-        let mut count = 0;
+        let mut reconnects = 0;
         let counting = async {
             while replaced.changed().await.is_ok() {
-                count += 1;
+                reconnects += 1;
             }
         };
-        let both = async { tokio::join!(renewals.detect_hangs(DURATION), counting) };
+
+        // The only event comes after 3 s, and the hang is detected 15 s later. Two more minutes follow.
+        let both = async { tokio::join!(renewals.detect_hangs(LEASE_DURATION), counting) };
         assert!(timeout(Duration::from_secs(3 + 15 + 130), both).await.is_err());
-        assert_eq!(count, 3);
+
+        assert_eq!(reconnects, 3);
     }
 }

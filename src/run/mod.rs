@@ -272,24 +272,30 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         args: OperatorArgs,
     }
 
     #[test]
-    fn namespaces_are_valid_and_watched_once() {
-        let read = |namespaces: &str| Line::try_parse_from(["run", "--namespace", namespaces]);
-        let parts = |namespaces: &str| {
-            let names = read(namespaces).unwrap().args.namespaces;
-            Scope::Namespaces(names.into_iter().collect()).parts().len()
-        };
-        assert_eq!(parts("stellar"), 1);
-        assert_eq!(parts("stellar,team-a"), 2);
-        assert_eq!(parts("stellar,stellar"), 1, "each validator would appear twice");
-        for wrong in ["", "stellar,", "stellar, team-a", "Stellar", "a.b"] {
-            let error = read(wrong).unwrap_err().to_string();
-            assert!(error.contains("cannot be a namespace"), "{wrong:?}: {error}");
+    fn namespace_flag_ignores_duplicates() {
+        for (namespaces, expected_count) in [("stellar", 1), ("stellar,team-a", 2), ("stellar,stellar", 1)] {
+            let args = CommandLine::try_parse_from(["run", "--namespace", namespaces])
+                .unwrap()
+                .args;
+            let scope = Scope::Namespaces(args.namespaces.into_iter().collect());
+            assert_eq!(scope.parts().len(), expected_count, "{namespaces}");
+        }
+    }
+
+    #[test]
+    fn namespace_flag_rejects_invalid_names() {
+        for invalid in ["", "stellar,", "stellar, team-a", "Stellar", "a.b"] {
+            let error = CommandLine::try_parse_from(["run", "--namespace", invalid]).unwrap_err();
+            assert!(
+                error.to_string().contains("cannot be a namespace"),
+                "{invalid:?}: {error}"
+            );
         }
     }
 }

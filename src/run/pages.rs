@@ -129,40 +129,46 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_page_has_as_many_objects_as_fit() {
+    async fn page_size_adapts_to_the_size_of_the_listed_objects() {
+        const KIB: usize = 1 << 10;
+        const MIB: usize = 1 << 20;
         let pages = Pages::default();
-        let steps: [(usize, usize, u16, &[usize]); 8] = [
-            (16, 1 << 10, 200, &[500]),
-            (16, 12 << 10, 200, &[500]),
-            (16, 1 << 20, 200, &[256, 16]),
-            (16, 1 << 20, 200, &[16]),
-            (16, 1 << 10, 200, &[16]),
-            (16, 1, 504, &[500]),
-            (16, 1 << 10, 200, &[16]),
-            (160, 1 << 10, 200, &[160]),
+
+        // The steps are consecutive pages of one list. `expected_limits` are the limits that reach the server.
+        let steps = [
+            ("first page is large", 16, KIB, 200_u16, vec![500_usize]),
+            ("stays large after small objects", 16, 12 * KIB, 200, vec![500]),
+            ("oversized page is retried", 16, MIB, 200, vec![256, 16]),
+            ("stays small after large objects", 16, MIB, 200, vec![16]),
+            ("objects become small again", 16, KIB, 200, vec![16]),
+            ("grows again, and fails", 16, 1, 504, vec![500]),
+            ("small after a failure", 16, KIB, 200, vec![16]),
+            ("other limits are unchanged", 160, KIB, 200, vec![160]),
         ];
-        for (step, (limit, bytes, status, expected)) in steps.into_iter().enumerate() {
+        for (index, (step, limit, object_bytes, status, expected_limits)) in steps.into_iter().enumerate() {
             let (sender, requested) = std::sync::mpsc::channel();
             let server = move |request: ApiRequest| {
                 let limit: usize = request.uri().to_string().rsplit('=').next().unwrap().parse().unwrap();
                 sender.send(limit).unwrap();
                 let objects = (0..limit).map(move |sent| {
-                    assert!(sent * bytes <= 24 << 20, "the client reads too much");
-                    Ok::<_, std::io::Error>(vec![0_u8; bytes])
+                    assert!(sent * object_bytes <= 24 * MIB, "the client reads too much");
+                    Ok::<_, std::io::Error>(vec![0_u8; object_bytes])
                 });
                 let response = Response::builder()
                     .status(status)
                     .body(Body::from_stream(stream::iter(objects)));
                 std::future::ready(ApiResult::Ok(response.unwrap())).boxed()
             };
-            let request = Request::get(format!("/pods?continue={step}&limit={limit}"));
+
+            let request = Request::get(format!("/pods?continue={index}&limit={limit}"));
             let response = pages
                 .call(request.body(Vec::new().into()).unwrap(), server)
                 .await
                 .unwrap();
             let page = read_body(response.into_body(), usize::MAX).await.unwrap().unwrap();
-            assert_eq!(requested.try_iter().collect::<Vec<_>>(), expected, "step {step}");
-            assert_eq!(page.len(), expected.last().unwrap() * bytes);
+
+            assert_eq!(requested.try_iter().collect::<Vec<_>>(), expected_limits, "{step}");
+            assert_eq!(page.len(), expected_limits.last().unwrap() * object_bytes, "{step}");
         }
     }
 }

@@ -158,8 +158,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_and_no_proxy_exempt_a_server() {
-        for (server, no_proxy, exempt) in [
+    fn proxy_is_bypassed_for_loopback_and_no_proxy_matches() {
+        for (server, no_proxy, bypasses) in [
             ("localhost:6443", "", true),
             ("127.0.0.2", "", true),
             ("[::1]:6443", "", true),
@@ -178,12 +178,12 @@ mod tests {
             ("[2001:db8::1]:6443", "[2001:db8::1]:6443", true),
         ] {
             let server = format!("https://{server}").parse().unwrap();
-            assert_eq!(bypasses_proxy(&server, no_proxy), exempt, "{server} with {no_proxy}");
+            assert_eq!(bypasses_proxy(&server, no_proxy), bypasses, "{server} with {no_proxy}");
         }
     }
 
     #[test]
-    fn the_scheme_of_the_server_selects_the_variable() {
+    fn server_scheme_selects_the_proxy_environment_variable() {
         for (scheme, environment, proxy) in [
             ("https", "HTTPS_PROXY=a https_proxy=b", Some("a")),
             ("https", "HTTPS_PROXY= https_proxy=b", Some("b")),

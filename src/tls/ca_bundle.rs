@@ -177,6 +177,7 @@ fn bundle_patch(configuration: &DynamicObject, bundle: &str) -> Option<JsonPatch
 mod tests {
     use super::*;
 
+    /// Returns a webhook configuration with one webhook for each of the CA bundles.
     fn configuration(bundles: &[Option<&str>]) -> DynamicObject {
         let webhooks = bundles.iter().map(|bundle| {
             let mut client = json!({ "service": { "name": "w", "namespace": "n" } });
@@ -193,8 +194,8 @@ mod tests {
     }
 
     #[test]
-    fn only_wrong_bundles_are_written() {
-        for (bundles, written) in [
+    fn patch_changes_only_missing_or_outdated_bundles() {
+        for (bundles, patched_indexes) in [
             (vec![Some("new"), Some("new")], vec![]),
             (vec![], vec![]),
             (vec![None, Some("new")], vec![0]),
@@ -202,33 +203,34 @@ mod tests {
             (vec![Some(""), None], vec![0, 1]),
         ] {
             let object = configuration(&bundles);
-            let mut after = serde_json::to_value(&object).unwrap();
             let patch = bundle_patch(&object, "new");
+
+            // The first operation only checks the resource version.
             let paths = patch
                 .iter()
                 .flat_map(|patch| patch.0.iter().skip(1))
                 .map(|op| op.path().to_string());
-            let expected = written
+            let expected = patched_indexes
                 .iter()
-                .map(|place| format!("/webhooks/{place}/clientConfig/caBundle"));
+                .map(|index| format!("/webhooks/{index}/clientConfig/caBundle"));
             assert_eq!(paths.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "{bundles:?}");
+
+            let mut after = serde_json::to_value(&object).unwrap();
             if let Some(patch) = patch {
                 json_patch::patch(&mut after, &patch).unwrap();
             }
-            let all = vec![Some("new"); bundles.len()];
-            assert_eq!(
-                after,
-                serde_json::to_value(configuration(&all)).unwrap(),
-                "nothing else changed"
-            );
+            let all_new = vec![Some("new"); bundles.len()];
+            let expected = serde_json::to_value(configuration(&all_new)).unwrap();
+            assert_eq!(after, expected, "{bundles:?}: nothing else may change");
         }
     }
 
     #[test]
-    fn a_configuration_that_changed_meanwhile_is_not_patched() {
+    fn patch_fails_when_the_resource_version_has_changed() {
         let patch = bundle_patch(&configuration(&[None]), "new").unwrap();
         let mut newer = serde_json::to_value(configuration(&[None])).unwrap();
         newer["metadata"]["resourceVersion"] = "8".into();
+
         assert!(json_patch::patch(&mut newer, &patch).is_err());
     }
 }

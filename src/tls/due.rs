@@ -41,15 +41,19 @@ mod tests {
     }
 
     #[test]
-    fn no_step_is_due_before_the_time_that_is_given() {
+    fn sleeping_until_due_misses_no_step_and_wakes_rarely() {
         let policy = Policy {
             names: ["webhook.ns.svc".to_owned()].into(),
             leaf_lifetime: SignedDuration::from_secs(90),
             ca_lifetime: SignedDuration::from_secs(900),
             settle: SignedDuration::from_secs(10),
         };
-        let (mut material, mut trusted_since) = (None, at(0));
-        let (mut steps, mut rounds, mut now) = (Vec::new(), 0, 0);
+        let mut material = None;
+        let mut trusted_since = at(0);
+        let mut steps = Vec::new();
+        let mut rounds = 0;
+        let mut now = 0;
+
         while now < 1800 {
             rounds += 1;
             let step = plan(material.as_ref(), &policy, Some(trusted_since), at(now));
@@ -59,17 +63,17 @@ mod tests {
                 trusted_since = at(now);
                 continue;
             }
+
             let current = material.as_ref().unwrap();
-            let rest = until_due(current, &policy, Some(trusted_since), at(now));
-            let rest = i64::try_from(rest.as_secs()).unwrap();
-            for second in now..now + rest {
-                assert_eq!(
-                    plan(Some(current), &policy, Some(trusted_since), at(second)),
-                    Step::Keep
-                );
+            let sleep = until_due(current, &policy, Some(trusted_since), at(now));
+            let sleep = i64::try_from(sleep.as_secs()).unwrap();
+            for second in now..now + sleep {
+                let missed = plan(Some(current), &policy, Some(trusted_since), at(second));
+                assert_eq!(missed, Step::Keep, "at second {second}");
             }
-            now += rest;
+            now += sleep;
         }
+
         for step in [
             Step::AddNextCa,
             Step::PromoteNextCa,

@@ -163,16 +163,16 @@ mod tests {
         Timestamp::from_second(1_800_000_000 + second).unwrap()
     }
 
-    fn policy(leaf: i64, ca: i64) -> Policy {
+    fn policy(leaf_seconds: i64, ca_seconds: i64) -> Policy {
         Policy {
             names: BTreeSet::from(["webhook.ns.svc".to_owned(), "127.0.0.1".to_owned()]),
-            leaf_lifetime: SignedDuration::from_secs(leaf),
-            ca_lifetime: SignedDuration::from_secs(ca),
+            leaf_lifetime: SignedDuration::from_secs(leaf_seconds),
+            ca_lifetime: SignedDuration::from_secs(ca_seconds),
             settle: SignedDuration::from_secs(10),
         }
     }
 
-    /// The material after each of these steps at these seconds.
+    /// Returns the certificates that result from performing each step at its second.
     fn material(policy: &Policy, steps: &[(Step, i64)]) -> Material {
         let mut material = None;
         for (step, second) in steps {
@@ -182,67 +182,75 @@ mod tests {
     }
 
     #[test]
-    fn each_step_comes_when_it_is_due() {
-        let normal = policy(90, 900);
+    fn plan_renews_and_rotates_certificates_when_due() {
+        let policy = policy(90, 900);
         let new = [(Step::CreateAll, 0)];
         let renewed = [new[0], (Step::RenewLeaf, 590)];
         let next = [renewed[0], renewed[1], (Step::AddNextCa, 600)];
         let promoted = [next[0], next[1], next[2], (Step::PromoteNextCa, 620)];
-        let check = |name: &str, steps: &[(Step, i64)], trusted_since: Option<i64>, now, expected| {
-            let material = material(&normal, steps);
-            let step = plan(Some(&material), &normal, trusted_since.map(at), at(now));
-            assert_eq!(step, expected, "{name}");
-        };
-        check("new", &new, Some(0), 0, Step::Keep);
-        check("leaf young", &new, Some(0), 59, Step::Keep);
-        check("leaf old", &new, Some(0), 60, Step::RenewLeaf);
-        check("leaf expired", &new, None, 95, Step::RenewLeaf);
-        check("CA old goes before leaf", &renewed, None, 655, Step::AddNextCa);
-        check("CA young", &renewed, Some(0), 599, Step::Keep);
-        check("CA old", &renewed, Some(0), 600, Step::AddNextCa);
-        check("next not trusted", &next, None, 640, Step::Keep);
-        check("next not trusted for long", &next, Some(605), 614, Step::Keep);
-        check("next trusted", &next, Some(605), 615, Step::PromoteNextCa);
-        check("next not trusted, leaf old", &next, None, 650, Step::RenewLeaf);
-        check("next never trusted, CA expired", &next, None, 900, Step::PromoteNextCa);
-        check("former CA good", &promoted, Some(620), 640, Step::Keep);
-        check("all expired", &next, None, 1500, Step::CreateAll);
-        assert_eq!(plan(None, &normal, None, at(0)), Step::CreateAll);
+
+        for (case, past_steps, trusted_since, now, expected) in [
+            ("just created", &new[..], Some(0), 0, Step::Keep),
+            ("leaf not yet due", &new, Some(0), 59, Step::Keep),
+            ("leaf due", &new, Some(0), 60, Step::RenewLeaf),
+            ("leaf expired", &new, None, 95, Step::RenewLeaf),
+            ("CA and leaf both due", &renewed, None, 655, Step::AddNextCa),
+            ("CA not yet due", &renewed, Some(0), 599, Step::Keep),
+            ("CA due", &renewed, Some(0), 600, Step::AddNextCa),
+            ("next CA untrusted", &next, None, 640, Step::Keep),
+            ("next CA trusted for 9 s", &next, Some(605), 614, Step::Keep),
+            ("next CA trusted for 10 s", &next, Some(605), 615, Step::PromoteNextCa),
+            ("next CA untrusted, leaf due", &next, None, 650, Step::RenewLeaf),
+            ("next CA untrusted, CA expired", &next, None, 900, Step::PromoteNextCa),
+            ("former CA still valid", &promoted, Some(620), 640, Step::Keep),
+            ("all expired", &next, None, 1500, Step::CreateAll),
+        ] {
+            let material = material(&policy, past_steps);
+            let step = plan(Some(&material), &policy, trusted_since.map(at), at(now));
+            assert_eq!(step, expected, "{case}");
+        }
+        assert_eq!(plan(None, &policy, None, at(0)), Step::CreateAll);
     }
 
     #[test]
-    fn what_a_clock_made_that_was_ahead_is_made_anew() {
-        let (hour, policy) = (3600, policy(90 * 3600, 900 * 3600));
-        let ahead = material(&policy, &[(Step::CreateAll, 8 * hour)]);
-        assert_eq!(plan(Some(&ahead), &policy, None, at(0)), Step::CreateAll);
-        assert_eq!(plan(Some(&ahead), &policy, None, at(7 * hour)), Step::Keep);
-        let now = after(Step::CreateAll, Some(&ahead), &policy, at(0)).unwrap().unwrap();
+    fn certificates_dated_in_the_future_are_replaced_if_in_use() {
+        let hour = 3600;
+        let policy = policy(90 * hour, 900 * hour);
+
+        let future_ca = material(&policy, &[(Step::CreateAll, 8 * hour)]);
+        assert_eq!(plan(Some(&future_ca), &policy, None, at(0)), Step::CreateAll);
+        assert_eq!(plan(Some(&future_ca), &policy, None, at(7 * hour)), Step::Keep);
+
+        let replaced = after(Step::CreateAll, Some(&future_ca), &policy, at(0))
+            .unwrap()
+            .unwrap();
         assert_eq!(
-            now.previous,
-            [ahead.ca.certificate],
-            "what is served until then stays trusted"
+            replaced.previous,
+            [future_ca.ca.certificate],
+            "the old CA stays trusted"
         );
-        assert_eq!(plan(Some(&now), &policy, None, at(0)), Step::Keep);
-        let leaf = material(&policy, &[(Step::CreateAll, 0), (Step::RenewLeaf, 8 * hour)]);
-        assert_eq!(plan(Some(&leaf), &policy, None, at(0)), Step::RenewLeaf);
-        let next = material(&policy, &[(Step::CreateAll, 0), (Step::AddNextCa, 8 * hour)]);
-        assert_eq!(
-            plan(Some(&next), &policy, Some(at(0)), at(60)),
-            Step::Keep,
-            "it signs nothing yet"
-        );
+        assert_eq!(plan(Some(&replaced), &policy, None, at(0)), Step::Keep);
+
+        let future_leaf = material(&policy, &[(Step::CreateAll, 0), (Step::RenewLeaf, 8 * hour)]);
+        assert_eq!(plan(Some(&future_leaf), &policy, None, at(0)), Step::RenewLeaf);
+
+        let future_next_ca = material(&policy, &[(Step::CreateAll, 0), (Step::AddNextCa, 8 * hour)]);
+        let step = plan(Some(&future_next_ca), &policy, Some(at(0)), at(60));
+        assert_eq!(step, Step::Keep, "the next CA signs nothing yet");
     }
 
     #[test]
-    fn a_former_authority_is_forgotten_when_it_expires() {
+    fn former_ca_is_dropped_when_it_expires() {
         let long_leaf = policy(3000, 900);
         let steps = [(Step::CreateAll, 0), (Step::AddNextCa, 600), (Step::PromoteNextCa, 610)];
         let material = material(&long_leaf, &steps);
+
         assert_eq!(plan(Some(&material), &long_leaf, Some(at(610)), at(899)), Step::Keep);
         assert_eq!(
             plan(Some(&material), &long_leaf, Some(at(610)), at(900)),
             Step::ForgetExpired
         );
+
         let after = after(Step::ForgetExpired, Some(&material), &long_leaf, at(900))
             .unwrap()
             .unwrap();
@@ -251,33 +259,39 @@ mod tests {
     }
 
     #[test]
-    fn another_name_renews_the_leaf_and_one_name_less_does_not() {
-        let before = policy(90, 900);
-        let material = material(&before, &[(Step::CreateAll, 0)]);
-        let mut more = before.clone();
-        more.names.insert("example.org".to_owned());
-        assert_eq!(plan(Some(&material), &more, None, at(1)), Step::RenewLeaf);
-        let renewed = after(Step::RenewLeaf, Some(&material), &more, at(1)).unwrap().unwrap();
-        assert_eq!(renewed.leaf.certificate.names, more.names);
-        assert_eq!(plan(Some(&renewed), &before, None, at(2)), Step::Keep);
+    fn leaf_is_renewed_when_a_name_is_added_but_not_when_removed() {
+        let original = policy(90, 900);
+        let material = material(&original, &[(Step::CreateAll, 0)]);
+        let mut extended = original.clone();
+        extended.names.insert("example.org".to_owned());
+
+        assert_eq!(plan(Some(&material), &extended, None, at(1)), Step::RenewLeaf);
+
+        let renewed = after(Step::RenewLeaf, Some(&material), &extended, at(1))
+            .unwrap()
+            .unwrap();
+        assert_eq!(renewed.leaf.certificate.names, extended.names);
+        assert_eq!(plan(Some(&renewed), &original, None, at(2)), Step::Keep);
     }
 
     #[test]
-    fn a_leaf_that_ends_with_its_authority_is_not_renewed_again_and_again() {
+    fn leaf_that_expires_with_its_ca_is_renewed_only_once() {
         let policy = policy(90, 100);
         let mut material = material(&policy, &[(Step::CreateAll, 0), (Step::AddNextCa, 67)]);
+
         let mut renewals = 0;
         for second in 67..100 {
-            // The bundle cannot be written: never trusted.
+            // The CA bundle cannot be written, so the next CA is never trusted.
             let step = plan(Some(&material), &policy, None, at(second));
             renewals += usize::from(step == Step::RenewLeaf);
             material = after(step, Some(&material), &policy, at(second)).unwrap().unwrap();
         }
+
         assert_eq!(renewals, 1);
     }
 
     #[test]
-    fn a_secret_gives_back_what_was_put_into_it() {
+    fn certificates_round_trip_through_secret_entries() {
         let policy = policy(90, 900);
         let steps = [
             (Step::CreateAll, 0),
@@ -285,32 +299,36 @@ mod tests {
             (Step::PromoteNextCa, 610),
             (Step::AddNextCa, 620),
         ];
+
         for length in 1..=steps.len() {
             let material = material(&policy, &steps[..length]);
             let entries = material.to_entries().into_iter();
             let entries = entries
                 .filter_map(|(key, text)| Some((key.to_owned(), text?)))
                 .collect();
-            assert_eq!(Material::from_entries(&entries), Ok(Some(material)));
+            assert_eq!(Material::from_entries(&entries), Ok(Some(material)), "{length} steps");
         }
     }
 
     /// A cluster in which every component is late now and then.
-    struct World {
+    struct Cluster {
         policy: Policy,
         material: Option<Material>,
-        /// The bundle in the configurations, with the second it was written at; the API server sees it `lag` later.
+        /// Each CA bundle with the second at which it was written. The API server sees it `lag` seconds later.
         bundles: Vec<(i64, Vec<Certificate>)>,
         lag: i64,
         trusted_since: Option<i64>,
+        /// The leaf that each replica serves.
         served: Vec<Option<Pair>>,
+        /// Caches whether a leaf is signed by a CA.
         signed: HashMap<(String, String), bool>,
         created: usize,
         promoted: usize,
     }
 
-    impl World {
-        fn keeper_round(&mut self, now: i64, can_write_bundle: bool) {
+    impl Cluster {
+        /// Runs one round of the operator's certificate upkeep.
+        fn run_upkeep(&mut self, now: i64, can_write_bundle: bool) {
             let step = plan(
                 self.material.as_ref(),
                 &self.policy,
@@ -323,12 +341,13 @@ mod tests {
                 self.material = after(step, self.material.as_ref(), &self.policy, at(now)).unwrap();
                 self.trusted_since = None;
             }
+
             let bundle: Vec<Certificate> = self.material.iter().flat_map(Material::authorities).cloned().collect();
             let present = self.bundles.last().map(|(_, bundle)| bundle);
-            let same = present.is_some_and(|present| {
+            let is_up_to_date = present.is_some_and(|present| {
                 present.len() == bundle.len() && present.iter().all(|certificate| bundle.contains(certificate))
             });
-            if same {
+            if is_up_to_date {
                 self.trusted_since = self.trusted_since.or(Some(now));
             } else if can_write_bundle {
                 self.bundles.push((now, bundle));
@@ -353,17 +372,15 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
-        /// The current and the previous state of everything: replicas that read late, an API server that sees changes
-        /// late, a keeper that misses rounds and cannot always write. No API server meets a valid leaf that it does not
-        /// trust, and a replica that reads often enough always has a valid leaf.
+        /// Replicas read the Secret late, the API server sees bundles late, and upkeep skips rounds or fails to write.
         #[test]
-        fn whatever_is_served_is_trusted(
+        fn api_server_trusts_every_valid_served_leaf_despite_delays(
             leaf in 30_i64..200,
             ca in 120_i64..400,
             lag in 0_i64..10,
-            chances in proptest::collection::vec(any::<u8>(), 1200),
+            random_bytes in proptest::collection::vec(any::<u8>(), 1200),
         ) {
-            let mut world = World {
+            let mut cluster = Cluster {
                 policy: policy(leaf, ca),
                 material: None,
                 bundles: Vec::new(),
@@ -374,35 +391,41 @@ mod tests {
                 created: 0,
                 promoted: 0,
             };
-            world.keeper_round(0, true);
-            for (now, chance) in (0_i64..).zip(&chances) {
-                if chance & 0b11 != 0 {
-                    world.keeper_round(now, chance & 0b1100 != 0);
+            cluster.run_upkeep(0, true);
+
+            // Each second has a random byte, whose bit pairs decide which components act.
+            for (now, random) in (0_i64..).zip(&random_bytes) {
+                if random & 0b11 != 0 {
+                    let can_write_bundle = random & 0b1100 != 0;
+                    cluster.run_upkeep(now, can_write_bundle);
                 }
-                let latest = world.material.as_ref().map(|material| material.leaf.clone());
-                // The first reads at once, the second mostly late, the third once in a while.
-                world.served[0].clone_from(&latest);
-                if chance & 0b11_0000 == 0 {
-                    world.served[1].clone_from(&latest);
+
+                let latest = cluster.material.as_ref().map(|material| material.leaf.clone());
+                // Replica 0 reloads its leaf at once, replica 1 mostly late, and replica 2 rarely.
+                cluster.served[0].clone_from(&latest);
+                if random & 0b11_0000 == 0 {
+                    cluster.served[1].clone_from(&latest);
                 }
-                if *chance == 0 {
-                    world.served[2] = latest;
+                if *random == 0 {
+                    cluster.served[2] = latest;
                 }
+
                 // No replica is ready before the first bundle arrives.
                 if now < 10 + lag {
                     continue;
                 }
-                let fresh = world.served[0].clone().unwrap();
+                let fresh = cluster.served[0].clone().unwrap();
                 prop_assert!(fresh.certificate.is_good_at(at(now)), "an expired leaf is served at {now}");
-                for replica in 0..world.served.len() {
-                    let Some(leaf) = world.served[replica].clone() else { continue };
+                for replica in 0..cluster.served.len() {
+                    let Some(leaf) = cluster.served[replica].clone() else { continue };
                     if leaf.certificate.is_good_at(at(now)) {
-                        prop_assert!(world.is_trusted(&leaf.certificate, now), "replica {replica} at {now}");
+                        prop_assert!(cluster.is_trusted(&leaf.certificate, now), "replica {replica} at {now}");
                     }
                 }
             }
-            prop_assert_eq!(world.created, 1, "nothing was begun anew");
-            prop_assert!(world.promoted >= 1);
+
+            prop_assert_eq!(cluster.created, 1, "the certificates are created from scratch only once");
+            prop_assert!(cluster.promoted >= 1);
         }
     }
 }

@@ -408,7 +408,7 @@ mod tests {
     use crate::tls::plan::{Policy, Step, after};
 
     #[test]
-    fn the_authority_that_is_watched_is_the_one_that_signed() {
+    fn signer_finds_the_issuing_ca_in_a_bundle() {
         let policy = Policy {
             names: ["webhook.ns.svc".to_owned()].into(),
             leaf_lifetime: SignedDuration::from_hours(24),
@@ -420,6 +420,7 @@ mod tests {
         let first = after(Step::CreateAll, None, &policy, now).unwrap().unwrap();
         let second = after(Step::CreateAll, None, &policy, later).unwrap().unwrap();
         let both = format!("{}{}", first.bundle(), second.bundle());
+
         for material in [&first, &second] {
             let found = signer(&material.leaf.certificate, &both);
             assert_eq!(found.as_ref(), Some(&material.ca.certificate));

@@ -87,19 +87,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn duration_needs_a_non_negative_number_with_a_unit() {
         assert_eq!(duration("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(duration("5m"), Ok(Duration::from_secs(300)));
-        for wrong in ["", "5", "-1s", "soon"] {
-            assert!(duration(wrong).is_err(), "{wrong}");
+        for invalid in ["", "5", "-1s", "soon"] {
+            assert!(duration(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn only_durations_that_a_lease_can_hold_are_taken() {
+    fn lease_duration_must_be_whole_seconds_within_bounds() {
         assert_eq!(lease_duration("15s"), Ok(Duration::from_secs(15)));
-        for wrong in ["0s", "500ms", "1500ms", "2h", "soon"] {
-            assert!(lease_duration(wrong).is_err(), "{wrong}");
+        for invalid in ["0s", "500ms", "1500ms", "2h", "soon"] {
+            assert!(lease_duration(invalid).is_err(), "{invalid}");
         }
     }
 }

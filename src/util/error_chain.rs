@@ -20,12 +20,17 @@ mod tests {
     struct Outer(#[source] std::num::ParseIntError);
 
     #[test]
-    fn what_caused_it_comes_behind_it() {
-        #[derive(Debug, thiserror::Error)]
-        #[error("a\u{1b}[2J\nb")]
-        struct Obeyed;
-        assert_eq!(on_one_line(&Obeyed), r"a\u{1b}[2J\nb");
+    fn on_one_line_appends_the_cause() {
         let error = Outer("x".parse::<u8>().unwrap_err());
         assert_eq!(on_one_line(&error), "nothing was built: invalid digit found in string");
+    }
+
+    #[test]
+    fn on_one_line_escapes_control_characters() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("a\u{1b}[2J\nb")]
+        struct ClearsScreen;
+
+        assert_eq!(on_one_line(&ClearsScreen), r"a\u{1b}[2J\nb");
     }
 }

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keywords_become_a_service_file() {
+    fn connection_keywords_convert_to_a_service_file() {
         for (keywords, expected) in [
             ("", Some("")),
             ("dbname=a  host = db dbname=b", Some("dbname=b\nhost=db\ndbname=a\n")),
@@ -122,15 +122,16 @@ mod tests {
             ("password='open", None),
             ("host=db core", None),
         ] {
-            assert_eq!(service_file(keywords), expected.map(|lines| format!("[core]\n{lines}")));
+            let expected = expected.map(|lines| format!("[core]\n{lines}"));
+            assert_eq!(service_file(keywords), expected, "{keywords:?}");
         }
     }
 
     #[test]
-    fn a_uri_becomes_keywords() {
+    fn connection_uri_converts_to_keywords() {
         for (uri, expected) in [
             (
-                // The key `uri` of a Secret of CloudNativePG.
+                // CloudNativePG writes this form to the key `uri` of its Secrets.
                 "postgresql://app:hunter2@core-rw.stellar:5432/app",
                 Some("host=core-rw.stellar port=5432 dbname=app user=app password=hunter2"),
             ),

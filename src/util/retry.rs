@@ -85,16 +85,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_is_news_once() {
+    fn failure_is_new_unless_it_also_occurred_in_the_previous_cycle() {
         let mut failures = Failures::default();
         assert!(failures.record_failure("a list") && failures.has_failure());
+
         failures.start_cycle();
         assert!(!failures.has_failure());
-        assert!(!failures.record_failure("a list"), "it goes on");
+        assert!(!failures.record_failure("a list"), "the same outage continues");
         assert!(failures.record_failure("another"));
+
         failures.start_cycle();
         failures.start_cycle();
-        assert!(failures.record_failure("a list"), "it was over in between");
+        assert!(failures.record_failure("a list"), "a cycle succeeded in between");
+
+        // A conflict is tracked separately, and is also cleared by the next cycle.
         failures.start_cycle();
         failures.record_conflict("a list");
         assert!(failures.has_conflict() && !failures.has_failure());
@@ -103,19 +107,24 @@ mod tests {
     }
 
     #[test]
-    fn a_conflict_lasts_if_one_write_has_it_in_four_cycles_in_a_row() {
+    fn conflict_is_lasting_after_four_consecutive_cycles() {
+        // Each letter is a cycle, and names the write that conflicts in that cycle.
         for (writes, lasts) in [("aaa", false), ("aaaa", true), ("abcd", false), ("aaaaba", false)] {
             let mut failures = Failures::default();
             for write in writes.chars() {
                 failures.start_cycle();
-                assert_eq!(failures.record_conflict(write), failures.has_lasting_conflict());
+                assert_eq!(
+                    failures.record_conflict(write),
+                    failures.has_lasting_conflict(),
+                    "{writes}"
+                );
             }
             assert_eq!(failures.has_lasting_conflict(), lasts, "{writes}");
         }
     }
 
     #[test]
-    fn each_attempt_waits_longer_up_to_a_bound() {
+    fn retry_delay_doubles_up_to_15_seconds() {
         let waits = [1, 2, 3, 4, 5, 40].map(|failures| retry_after(failures).as_secs());
         assert_eq!(waits, [2, 4, 8, 15, 15, 15]);
     }

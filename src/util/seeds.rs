@@ -101,18 +101,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_or_joined_seed_counts() {
+    fn seeds_are_found_even_when_damaged_or_joined_to_other_text() {
         let seed = sample(7);
-        for (text, count) in [
-            (seed.clone(), 1),
-            (seed[..MIN_WORD_LEN].to_owned(), 1),
-            (seed[..MIN_WORD_LEN - 1].to_owned(), 0),
-            (format!("{}AAAA", &seed[..52]), 1),
-            (format!("seed%3D{seed}%22"), 1),
-            (format!("„{seed}“,{seed}"), 2),
-            ("A".repeat(200), 0),
+        for (case, text, count) in [
+            ("whole seed", seed.clone(), 1),
+            ("shortest prefix", seed[..MIN_WORD_LEN].to_owned(), 1),
+            ("prefix too short", seed[..MIN_WORD_LEN - 1].to_owned(), 0),
+            ("wrong checksum", format!("{}AAAA", &seed[..52]), 1),
+            ("inside a URL", format!("seed%3D{seed}%22"), 1),
+            ("two seeds", format!("„{seed}“,{seed}"), 2),
+            ("other capital letters", "A".repeat(200), 0),
         ] {
-            assert_eq!((seeds(&text).count(), has_seed(&text)), (count, count > 0), "{text}");
+            assert_eq!(seeds(&text).count(), count, "{case}");
+            assert_eq!(has_seed(&text), count > 0, "{case}");
         }
     }
 
@@ -120,13 +121,13 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(2026), ..ProptestConfig::default() })]
 
         #[test]
-        fn a_seed_is_found_in_any_text(before in ".{0,80}[A-Z2-7]{0,60}", number: u8, after in "[A-Z]{0,3}.{0,80}") {
+        fn seed_is_found_in_any_text(before in ".{0,80}[A-Z2-7]{0,60}", number: u8, after in "[A-Z]{0,3}.{0,80}") {
             let text = format!("{before}{}{after}", sample(number));
-            prop_assert!(seeds(&text).any(|place| text[place].contains(&sample(number))));
+            prop_assert!(seeds(&text).any(|range| text[range].contains(&sample(number))));
         }
 
         #[test]
-        fn a_public_key_is_no_seed(ed25519: [u8; 32], id: u64) {
+        fn public_key_is_not_mistaken_for_a_seed(ed25519: [u8; 32], id: u64) {
             let text = format!("{0} {0}{0} {1}", PublicKey(ed25519), MuxedAccount { ed25519, id });
             prop_assert!(!has_seed(&text));
         }

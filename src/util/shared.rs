@@ -81,19 +81,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_leaves_other_owners_alone() {
+    fn changing_a_clone_does_not_affect_the_original() {
         let first = Shared::<_>::from(vec![1]);
         let mut second = first.clone();
         assert!(std::ptr::eq(&*first, &*second));
+
         second.push(2);
         assert_eq!((&*first, &*second), (&vec![1], &vec![1, 2]));
     }
 
     #[test]
-    fn what_follows_is_derived_once_for_each_value() {
+    fn derived_value_is_cached_until_the_value_changes() {
         let mut first = Shared::from(vec![1]);
         assert_eq!(first.derived(Vec::len), &1);
-        assert_eq!(first.clone().derived(|_| panic!("it is known")), &1);
+        assert_eq!(first.clone().derived(|_| panic!("should be cached")), &1);
+
         // With no other owner, the value is changed in place.
         first.push(2);
         assert_eq!(first.derived(Vec::len), &2);

@@ -73,41 +73,51 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test(start_paused = true)]
-    async fn who_asks_during_a_reading_shares_the_next_one() {
-        let together = SingleFlight::<Instant>::default();
-        // The first one reads. Four ask meanwhile, and one after all others.
-        let ask = async |after: u32| {
-            sleep(SECOND * after / 10).await;
-            let asked = Instant::now();
+    async fn callers_that_arrive_during_a_read_share_the_next_read() {
+        let single_flight = SingleFlight::<Instant>::default();
+        // Calls `read` after some tenths of a second. A read takes one second, and returns the time when it began.
+        let read_at = async |tenths: u32| {
+            sleep(SECOND * tenths / 10).await;
+            let called = Instant::now();
             let read = async {
                 let began = Instant::now();
                 sleep(SECOND).await;
                 Ok::<_, ()>(began)
             };
-            let began = together.read(read).await.unwrap();
-            assert!(*began >= asked);
-            // It is in use for a moment.
+            let began = single_flight.read(read).await.unwrap();
+            assert!(*began >= called);
+            // Keep the result alive, so that the other callers can share it.
             sleep(SECOND / 10).await;
             *began
         };
-        let (a, b, c, d, e, f) = tokio::join!(ask(0), ask(1), ask(2), ask(3), ask(4), ask(50));
-        assert_eq!([b, c, d], [e; 3]);
-        assert!(a < b && e < f);
+
+        let (first, a, b, c, d, last) =
+            tokio::join!(read_at(0), read_at(1), read_at(2), read_at(3), read_at(4), read_at(50));
+
+        assert_eq!([a, b, c], [d; 3], "these four arrived during the first read");
+        assert!(first < a && d < last);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_reading_fails_for_all_who_wait_for_it_and_for_no_other() {
-        let together = SingleFlight::default();
-        let ask = async |after: u32, answer: Result<u8, &'static str>| {
-            sleep(SECOND * after / 10).await;
+    async fn failed_read_fails_only_the_callers_that_share_it() {
+        let single_flight = SingleFlight::default();
+        let read_at = async |tenths: u32, result: Result<u8, &'static str>| {
+            sleep(SECOND * tenths / 10).await;
             let read = async {
                 sleep(SECOND).await;
-                answer
+                result
             };
-            together.read(read).await.map(|found| *found)
+            single_flight.read(read).await.map(|found| *found)
         };
-        // The second and the third ask during the first reading, the last one during theirs.
-        let ends = tokio::join!(ask(0, Ok(1)), ask(5, Err("no answer")), ask(6, Ok(2)), ask(15, Ok(3)));
-        assert_eq!(ends, (Ok(1), Err(Some("no answer")), Err(None), Ok(3)));
+
+        // Callers 2 and 3 arrive during the first read, and share the second. Caller 4 arrives during the second.
+        let results = tokio::join!(
+            read_at(0, Ok(1)),
+            read_at(5, Err("no answer")),
+            read_at(6, Ok(2)),
+            read_at(15, Ok(3))
+        );
+
+        assert_eq!(results, (Ok(1), Err(Some("no answer")), Err(None), Ok(3)));
     }
 }

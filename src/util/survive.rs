@@ -14,7 +14,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn whoever_calls_a_future_that_panics_goes_on() {
+    async fn survive_returns_none_when_the_future_panics() {
         assert_eq!(survive(async { 1 }).await, Some(1));
         assert_eq!(survive(async { panic!("a defect") }).await, None::<()>);
     }

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signs_that_do_something_are_written_as_text() {
+    fn plain_escapes_control_characters() {
         for (text, output) in [
             ("stellar-core 26.0.1 – größer", "stellar-core 26.0.1 – größer"),
             ("a\u{1b}[2Jb", r"a\u{1b}[2Jb"),
@@ -141,25 +141,26 @@ mod tests {
             ("\u{9b}2J\u{7f}", r"\u{9b}2J\u{7f}"),
             ("\u{202e}lanimret", r"\u{202e}lanimret"),
         ] {
-            assert_eq!(plain(text), output);
+            assert_eq!(plain(text), output, "{text:?}");
         }
     }
 
     #[test]
-    fn no_way_out_shows_a_seed() {
+    fn seeds_are_redacted_in_messages_and_logs() {
         let text = format!("a {} b", crate::util::seeds::sample(7));
         let mut log = PlainLines {
             inner: Vec::new(),
             coloured: true,
         };
         log.write_all(text.as_bytes()).unwrap();
+
         for output in [plain(&text), truncate(text, 50), String::from_utf8(log.inner).unwrap()] {
             assert_eq!(output, "a (a secret seed, not shown) b");
         }
     }
 
     #[test]
-    fn a_line_is_one_line() {
+    fn log_escapes_inner_newlines_and_keeps_colours_only_if_enabled() {
         for (coloured, output) in [
             (true, "\u{1b}[2mINFO\u{1b}[0m a\\nb\n"),
             (false, "\\u{1b}[2mINFO\\u{1b}[0m a\\nb\n"),
@@ -169,13 +170,14 @@ mod tests {
                 inner: &mut inner,
                 coloured,
             };
+
             lines.write_all("\u{1b}[2mINFO\u{1b}[0m a\nb\n".as_bytes()).unwrap();
-            assert_eq!(String::from_utf8(inner).unwrap(), output);
+            assert_eq!(String::from_utf8(inner).unwrap(), output, "coloured: {coloured}");
         }
     }
 
     #[test]
-    fn a_line_is_one_write() {
+    fn log_writes_each_line_with_a_single_call() {
         #[derive(Default)]
         struct Writes(Vec<Vec<u8>>);
         impl Write for Writes {
@@ -188,19 +190,21 @@ mod tests {
                 Ok(())
             }
         }
+
         for coloured in [false, true] {
             let mut inner = Writes::default();
             let mut lines = PlainLines {
                 inner: &mut inner,
                 coloured,
             };
+
             lines.write_all(b"a line\n").unwrap();
-            assert_eq!(inner.0, [b"a line\n"]);
+            assert_eq!(inner.0, [b"a line\n"], "coloured: {coloured}");
         }
     }
 
     #[test]
-    fn what_is_cut_says_so() {
+    fn truncate_counts_characters_and_appends_an_ellipsis() {
         for (text, output) in [
             ("", ""),
             ("abc", "abc"),
@@ -208,7 +212,7 @@ mod tests {
             ("äöü", "äöü"),
             ("äöüß", "äöü…"),
         ] {
-            assert_eq!(truncate(text.to_owned(), 3), output);
+            assert_eq!(truncate(text.to_owned(), 3), output, "{text:?}");
         }
     }
 }

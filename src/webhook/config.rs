@@ -139,46 +139,53 @@ mod tests {
     }
 
     #[test]
-    fn the_certificate_names_whatever_the_api_server_may_call() {
-        let service = ["w", "w.ns", "w.ns.svc", "w.ns.svc.cluster.local"];
-        let check = |flags: &[&str], more: &[&str]| {
+    fn certificate_names_include_service_url_host_and_loopback() {
+        let service_names = ["w", "w.ns", "w.ns.svc", "w.ns.svc.cluster.local"];
+        let assert_extra_names = |flags: &[&str], extra: &[&str]| {
             let config = parse(&[&["--webhook-service", "w"], flags].concat()).unwrap();
-            let expected = service.iter().chain(more).map(|name| (*name).to_owned()).collect();
+            let expected = service_names
+                .iter()
+                .chain(extra)
+                .map(|name| (*name).to_owned())
+                .collect();
             assert_eq!(config.policy("ns").names, expected, "{flags:?}");
         };
-        check(&[], &[]);
-        check(
+
+        assert_extra_names(&[], &[]);
+        assert_extra_names(
             &["--webhook-url", "https://webhook.example.org:9443"],
             &["webhook.example.org"],
         );
-        check(&["--webhook-url", "https://10.0.0.7/"], &["10.0.0.7"]);
-        check(&["--webhook-url", "https://[fd00::7]:443"], &["fd00::7"]);
-        check(&["--webhook-listen", "127.0.0.1:0"], &["127.0.0.1", "localhost"]);
+        assert_extra_names(&["--webhook-url", "https://10.0.0.7/"], &["10.0.0.7"]);
+        assert_extra_names(&["--webhook-url", "https://[fd00::7]:443"], &["fd00::7"]);
+        assert_extra_names(&["--webhook-listen", "127.0.0.1:0"], &["127.0.0.1", "localhost"]);
     }
 
     #[test]
-    fn lifetimes_are_read_and_bounded() {
-        let life =
+    fn certificate_lifetime_needs_a_unit_and_must_be_within_bounds() {
+        let lifetime =
             |text: &str| parse(&[&format!("--certificate-lifetime={text}")]).map(|config| config.certificate_lifetime);
-        assert_eq!(life("90d").unwrap(), SignedDuration::from_hours(24 * 90));
-        assert_eq!(life("6s").unwrap(), SignedDuration::from_secs(6));
-        for (text, sentence) in [
+
+        assert_eq!(lifetime("90d").unwrap(), SignedDuration::from_hours(24 * 90));
+        assert_eq!(lifetime("6s").unwrap(), SignedDuration::from_secs(6));
+
+        for (text, message) in [
             ("2s", "between 3 s"),
             ("-1d", "between 3 s"),
             ("200y", ""),
             ("90", "90d, 12h or 30s"),
         ] {
-            let error = life(text).unwrap_err();
+            let error = lifetime(text).unwrap_err();
             assert!(
-                error.contains("--certificate-lifetime") && error.contains(sentence),
+                error.contains("--certificate-lifetime") && error.contains(message),
                 "{text}: {error}"
             );
         }
     }
 
     #[test]
-    fn what_cannot_work_is_refused() {
-        for (flags, sentence) in [
+    fn invalid_or_incomplete_flags_are_rejected() {
+        for (flags, message) in [
             (&["--webhook-url", "http://example.org"][..], "https://HOST"),
             (&["--webhook-url", "example.org"], "https://HOST"),
             (&["--tls-cert-file", "a"], "--tls-key-file"),
@@ -187,13 +194,13 @@ mod tests {
             (&["--drain-time=-1s"], "is not a duration"),
         ] {
             let error = parse(flags).unwrap_err();
-            assert!(error.contains(sentence), "{flags:?}: {error}");
+            assert!(error.contains(message), "{flags:?}: {error}");
         }
     }
 
     #[test]
-    fn short_lives_are_looked_at_more_often() {
-        let interval = |life| parse(&["--certificate-lifetime", life]).unwrap().interval();
+    fn check_interval_is_shorter_for_short_lived_certificates() {
+        let interval = |lifetime| parse(&["--certificate-lifetime", lifetime]).unwrap().interval();
         assert_eq!(interval("90d"), Duration::from_secs(3));
         assert_eq!(interval("6s"), Duration::from_millis(150));
     }

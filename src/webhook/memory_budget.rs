@@ -193,7 +193,7 @@ mod tests {
     use super::*;
     use crate::util::http::ConnectionLimit;
 
-    /// The parts of an open connection, and the signal to close it.
+    /// An open connection with a reservation in the budget for large reviews.
     struct Connection {
         reservation: Reservation,
         closed: Receiver<()>,
@@ -201,7 +201,7 @@ mod tests {
     }
 
     impl Connection {
-        fn of(client: u8, limit: &ConnectionLimit, budget: &MemoryBudget) -> Self {
+        fn open(client: u8, limit: &ConnectionLimit, budget: &MemoryBudget) -> Self {
             let (permit, closed) = limit.take(IpAddr::from([10, 0, 0, client]));
             Self {
                 reservation: budget.reserve(Some(permit.clone()), Size::Large),
@@ -216,63 +216,68 @@ mod tests {
     }
 
     #[test]
-    fn whose_memory_is_taken_loses_the_connection_and_no_other_does() {
-        let (limit, budget) = (ConnectionLimit::new(10, 10), MemoryBudget::new(0, 100));
-        let mut entry = [1, 1].map(|client| Connection::of(client, &limit, &budget));
-        assert!(entry.iter().all(|connection| connection.reservation.grow(50)));
-        let mut new = Connection::of(2, &limit, &budget);
-        assert!(entry.iter_mut().all(Connection::is_open), "nothing is taken yet");
+    fn eviction_closes_only_the_connection_with_the_oldest_reservation() {
+        let limit = ConnectionLimit::new(10, 10);
+        let budget = MemoryBudget::new(0, 100);
+        let mut existing = [1, 1].map(|client| Connection::open(client, &limit, &budget));
+        assert!(existing.iter().all(|connection| connection.reservation.grow(50)));
+        let mut new = Connection::open(2, &limit, &budget);
+        assert!(existing.iter_mut().all(Connection::is_open), "nothing is evicted yet");
+
         assert!(new.reservation.grow(50));
-        let open = entry.each_mut().map(Connection::is_open);
-        assert_eq!(open, [false, true], "of what was on its way for longest");
+
+        assert_eq!(existing.each_mut().map(Connection::is_open), [false, true]);
         assert!(new.is_open());
     }
 
     #[test]
-    fn of_several_clients_the_one_with_most_memory_gives_way() {
-        let (limit, budget) = (ConnectionLimit::new(10, 10), MemoryBudget::new(0, 100));
-        // The first has the oldest and largest reservation, but the other client has more in two.
-        let mut entry = [1, 2, 2].map(|client| Connection::of(client, &limit, &budget));
-        let sizes = [40, 30, 30];
-        assert!(
-            entry
-                .iter()
-                .zip(sizes)
-                .all(|(connection, bytes)| connection.reservation.grow(bytes))
-        );
-        let new = Connection::of(3, &limit, &budget);
+    fn eviction_starts_with_the_client_that_reserved_most_memory() {
+        let limit = ConnectionLimit::new(10, 10);
+        let budget = MemoryBudget::new(0, 100);
+        // Client 1 has the oldest and largest reservation, but client 2 has more in total.
+        let mut existing = [1, 2, 2].map(|client| Connection::open(client, &limit, &budget));
+        for (connection, bytes) in existing.iter().zip([40, 30, 30]) {
+            assert!(connection.reservation.grow(bytes));
+        }
+        let new = Connection::open(3, &limit, &budget);
+
         assert!(new.reservation.grow(20));
-        assert_eq!(entry.each_mut().map(Connection::is_open), [true, false, true]);
-        // Now the first client has most.
+        assert_eq!(existing.each_mut().map(Connection::is_open), [true, false, true]);
+
+        // Now client 1 has the most.
         assert!(new.reservation.grow(20));
-        assert_eq!(entry.each_mut().map(Connection::is_open), [false, false, true]);
+        assert_eq!(existing.each_mut().map(Connection::is_open), [false, false, true]);
     }
 
     #[test]
-    fn what_waits_for_its_client_gives_way_and_what_is_decided_does_not() {
+    fn eviction_spares_reviews_whose_body_is_complete() {
         let budget = MemoryBudget::new(100, 100);
         let slow = budget.reserve(None, Size::Large);
-        let decided = budget.reserve(None, Size::Large);
-        assert!(slow.grow(60) && decided.grow(40));
-        decided.mark_complete();
+        let complete = budget.reserve(None, Size::Large);
+        assert!(slow.grow(60) && complete.grow(40));
+        complete.mark_complete();
+
         let new = budget.reserve(None, Size::Large);
-        assert!(new.grow(50), "from the slow one");
-        assert!(!slow.grow(1), "it is gone");
+        assert!(new.grow(50), "evicts the slow review");
+        assert!(!slow.grow(1), "an evicted review cannot grow");
+
         let other = budget.reserve(None, Size::Large);
-        assert!(!other.grow(61), "no more than there is beside what is decided");
+        assert!(!other.grow(61), "the complete review keeps its 40 bytes");
         assert!(other.grow(60));
+
         drop((slow, other, new));
-        assert!(decided.replace_by_answer(90) && !decided.grow(11));
-        drop(decided);
-        assert!(budget.reserve(None, Size::Large).grow(100), "all of it came back");
+        assert!(complete.replace_by_answer(90) && !complete.grow(11));
+        drop(complete);
+        assert!(budget.reserve(None, Size::Large).grow(100), "all memory is released");
     }
 
     #[test]
-    fn small_reviews_have_room_of_their_own() {
+    fn small_reviews_have_a_separate_budget() {
         let budget = MemoryBudget::new(100, 100);
         let large = budget.reserve(None, Size::Large);
         assert!(large.grow(100));
+
         assert!(budget.reserve(None, Size::Small).grow(100));
-        assert!(large.grow(0), "it is still there");
+        assert!(large.grow(0), "the large review was not evicted");
     }
 }

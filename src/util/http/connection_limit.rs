@@ -187,10 +187,11 @@ mod tests {
 
     use super::*;
 
-    type Held = (Permit, oneshot::Receiver<()>);
+    /// A connection's permit, and the signal that closes the connection.
+    type Admitted = (Permit, oneshot::Receiver<()>);
 
-    fn is_open(held: &mut Held) -> bool {
-        held.1.try_recv() == Err(TryRecvError::Empty)
+    fn is_open((_, closed): &mut Admitted) -> bool {
+        closed.try_recv() == Err(TryRecvError::Empty)
     }
 
     fn client(number: u8) -> IpAddr {
@@ -198,42 +199,49 @@ mod tests {
     }
 
     #[test]
-    fn a_client_with_its_share_makes_room_among_its_own() {
-        let limit = ConnectionLimit::new(10, 3);
-        let mut other = limit.take(client(1));
-        let mut held: Vec<Held> = (0..3).map(|_| limit.take(client(2))).collect();
-        held[0].0.mark_busy();
-        held[1].0.mark_busy();
-        held[1].0.mark_idle();
-        // The one without a request, the idle one, the one that waits for longest.
-        for expected in [2, 1, 0] {
-            held.push(limit.take(client(2)));
-            held.last().unwrap().0.mark_busy();
-            assert!(!is_open(&mut held[expected]), "{expected}");
+    fn client_at_its_limit_loses_new_then_idle_then_oldest_connection() {
+        let max_per_client = 3;
+        let limit = ConnectionLimit::new(10, max_per_client);
+        let mut other_client = limit.take(client(1));
+        let mut connections: Vec<Admitted> = (0..3).map(|_| limit.take(client(2))).collect();
+        connections[0].0.mark_busy();
+        connections[1].0.mark_busy();
+        connections[1].0.mark_idle();
+
+        for (case, evicted) in [("no request yet", 2), ("idle", 1), ("busy for longest", 0)] {
+            connections.push(limit.take(client(2)));
+            connections.last().unwrap().0.mark_busy();
+            assert!(!is_open(&mut connections[evicted]), "{case}");
         }
-        assert!(is_open(&mut other));
+
+        assert!(is_open(&mut other_client));
         assert_eq!(limit.lock().open.len(), 4);
     }
 
     #[test]
-    fn where_all_is_taken_the_client_with_most_makes_room() {
-        let limit = ConnectionLimit::new(6, 5);
+    fn client_with_most_connections_loses_one_at_the_total_limit() {
+        let max_total = 6;
+        let limit = ConnectionLimit::new(max_total, 5);
         let mut few = [limit.take(client(1)), limit.take(client(2))];
-        let mut many: Vec<Held> = (0..4).map(|_| limit.take(client(3))).collect();
+        let mut many: Vec<Admitted> = (0..4).map(|_| limit.take(client(3))).collect();
+
         let mut new = limit.take(client(4));
+
         assert!(!is_open(&mut many[0]) && is_open(&mut many[1]));
         assert!(is_open(&mut new) && few.iter_mut().all(is_open));
+
         drop(many);
-        assert_eq!(limit.lock().open.len(), 3, "permits come back");
+        assert_eq!(limit.lock().open.len(), 3, "dropped permits are released");
     }
 
     #[test]
-    fn a_network_of_ipv6_is_one_client() {
-        let of = |text: &str| client_key(text.parse().unwrap());
-        assert_eq!(of("fd00::1"), of("fd00::ffff:2"));
-        assert_ne!(of("fd00::1"), of("fd00:0:0:1::1"));
-        assert_eq!(of("::ffff:10.0.0.1"), of("10.0.0.1"));
-        assert_ne!(of("10.0.0.2"), of("10.0.0.1"));
-        assert!(of("::1").is_loopback() && !of("::2").is_loopback());
+    fn addresses_in_one_ipv6_64_prefix_count_as_one_client() {
+        let key = |text: &str| client_key(text.parse().unwrap());
+
+        assert_eq!(key("fd00::1"), key("fd00::ffff:2"));
+        assert_ne!(key("fd00::1"), key("fd00:0:0:1::1"));
+        assert_eq!(key("::ffff:10.0.0.1"), key("10.0.0.1"));
+        assert_ne!(key("10.0.0.2"), key("10.0.0.1"));
+        assert!(key("::1").is_loopback() && !key("::2").is_loopback());
     }
 }

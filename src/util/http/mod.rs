@@ -218,12 +218,13 @@ mod tests {
 
     use super::*;
 
-    const SOME: usize = 20;
+    const MAX_CONNECTIONS: usize = 20;
 
     #[tokio::test]
-    async fn one_listener_serves_both_families() {
+    async fn wildcard_listener_accepts_ipv4_and_ipv6() {
         let listener = listen("[::]:0".parse().unwrap()).unwrap();
         let port = listener.local_addr().unwrap().port();
+
         TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.unwrap();
         if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
             TcpStream::connect((Ipv6Addr::LOCALHOST, port)).await.unwrap();
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn without_ipv6_it_serves_ipv4() {
+    fn wildcard_address_falls_back_to_ipv4_when_ipv6_is_unsupported() {
         let without_ipv6 = |kind: io::ErrorKind| {
             move |address: SocketAddr| match address {
                 SocketAddr::V4(_) => Ok(address),
@@ -240,84 +241,91 @@ mod tests {
         };
         let any: SocketAddr = "[::]:9443".parse().unwrap();
         let unsupported = without_ipv6(io::ErrorKind::Unsupported);
+
         assert_eq!(
             with_ipv4_fallback(any, unsupported).unwrap(),
             "0.0.0.0:9443".parse().unwrap()
         );
         assert!(
             with_ipv4_fallback("[::1]:9443".parse().unwrap(), unsupported).is_err(),
-            "named by a person"
+            "a specific address has no fallback"
         );
         assert!(with_ipv4_fallback(any, without_ipv6(io::ErrorKind::AddrInUse)).is_err());
     }
 
     #[tokio::test]
-    async fn a_connection_has_the_socket_buffers_of_its_listener() {
+    async fn accepted_connection_inherits_the_listeners_buffer_limits() {
         let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
         limit_socket_buffers(&listener, 8192).unwrap();
         let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (accepted, _) = listener.accept().await.unwrap();
+
+        // Linux doubles the requested size.
         let socket = SockRef::from(&accepted);
         assert!(socket.send_buffer_size().unwrap() <= 2 * 8192);
         assert!(socket.recv_buffer_size().unwrap() <= 2 * 8192);
     }
 
-    async fn serving() -> SocketAddr {
+    /// Starts a server on loopback that responds to `GET /` with `here`.
+    async fn start_server() -> SocketAddr {
         let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
         let address = listener.local_addr().unwrap();
         let routes = Router::new().route("/", get(|| async { "here" }));
         let limits = PlainLimits {
-            connections: SOME,
-            per_client: SOME,
+            connections: MAX_CONNECTIONS,
+            per_client: MAX_CONNECTIONS,
             ..PlainLimits::default()
         };
         tokio::spawn(serve_within(listener, routes, Handle::new(), limits));
         address
     }
 
-    async fn response(stream: &mut TcpStream) -> String {
+    async fn read_until_closed(stream: &mut TcpStream) -> String {
         let mut text = String::new();
         let reading = stream.read_to_string(&mut text);
         tokio::time::timeout(FIRST_REQUEST_TIMEOUT * 6, reading)
             .await
-            .expect("an end")
+            .expect("the server should close the connection")
             .unwrap();
         text
     }
 
     #[tokio::test]
-    async fn who_says_nothing_is_not_listened_to_for_ever() {
-        let address = serving().await;
+    async fn server_closes_connections_without_a_complete_request() {
+        let address = start_server().await;
         let mut silent = TcpStream::connect(address).await.unwrap();
         let mut slow = TcpStream::connect(address).await.unwrap();
         slow.write_all(b"GET / HT").await.unwrap();
-        assert_eq!(response(&mut silent).await, "");
-        assert!(!response(&mut slow).await.contains("200 OK"));
+
+        assert_eq!(read_until_closed(&mut silent).await, "");
+        assert!(!read_until_closed(&mut slow).await.contains("200 OK"));
     }
 
-    async fn ask(address: SocketAddr) -> String {
+    async fn send_request(address: SocketAddr) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = b"GET / HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n";
         stream.write_all(request).await.unwrap();
-        response(&mut stream).await
+        read_until_closed(&mut stream).await
     }
 
     /// A kubelet sends requests while another client holds as many connections as possible.
     #[tokio::test]
-    async fn whoever_asks_is_answered_beside_a_crowd_that_says_nothing() {
-        let address = serving().await;
-        let mut held = Vec::new();
-        for _ in 0..3 * SOME {
-            held.push(TcpStream::connect(address).await.unwrap());
+    async fn requests_succeed_while_silent_connections_fill_the_limit() {
+        let address = start_server().await;
+        let mut silent = Vec::new();
+        for _ in 0..3 * MAX_CONNECTIONS {
+            silent.push(TcpStream::connect(address).await.unwrap());
         }
+
         for _ in 0..3 {
-            assert!(ask(address).await.ends_with("here"));
+            assert!(send_request(address).await.ends_with("here"));
         }
-        assert_eq!(response(&mut held[0]).await, "", "the first of them had to go");
+        assert_eq!(read_until_closed(&mut silent[0]).await, "", "the oldest was closed");
     }
 
-    /// The crowd has another address: all of 127.0.0.0/8 is this machine.
+    /// Connects from the address `client`. On Linux, all of 127.0.0.0/8 is loopback.
     async fn connect_as(client: [u8; 4], address: SocketAddr) -> TcpStream {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((client, 0).into()).unwrap();
@@ -326,22 +334,24 @@ mod tests {
 
     #[tokio::test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: it binds 127.0.0.2")]
-    async fn an_idle_connection_stays_beside_the_crowd_of_another_client() {
-        let address = serving().await;
-        let mut own = TcpStream::connect(address).await.unwrap();
+    async fn idle_connection_survives_a_flood_from_another_client() {
+        let address = start_server().await;
+        let mut idle = TcpStream::connect(address).await.unwrap();
         let request = b"GET / HTTP/1.1\r\nHost: here\r\n\r\n";
-        let mut asked = async || {
-            own.write_all(request).await.unwrap();
+        let mut assert_responds = async || {
+            idle.write_all(request).await.unwrap();
             let mut text = Vec::new();
             while !text.ends_with(b"here") {
-                assert_ne!(own.read_buf(&mut text).await.unwrap(), 0, "it was closed");
+                assert_ne!(idle.read_buf(&mut text).await.unwrap(), 0, "the connection was closed");
             }
         };
-        asked().await;
-        let mut held = Vec::new();
-        for _ in 0..3 * SOME {
-            held.push(connect_as([127, 0, 0, 2], address).await);
+        assert_responds().await;
+
+        let mut flood = Vec::new();
+        for _ in 0..3 * MAX_CONNECTIONS {
+            flood.push(connect_as([127, 0, 0, 2], address).await);
         }
-        asked().await;
+
+        assert_responds().await;
     }
 }

@@ -147,96 +147,104 @@ mod tests {
 
     use super::*;
 
-    const WRITE: Duration = Duration::from_secs(30);
+    const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
     const LIFETIME: Duration = Duration::from_secs(600);
-    const LIMITS: Timeouts = Timeouts {
-        write: WRITE,
+    const TIMEOUTS: Timeouts = Timeouts {
+        write: WRITE_TIMEOUT,
         whole_write: false,
         lifetime: Some(LIFETIME),
     };
 
-    fn limited<S>(stream: S, timeouts: Timeouts) -> (TimeoutStream<S>, oneshot::Sender<()>) {
+    /// Wraps `stream`. Dropping the returned sender closes the connection.
+    fn with_timeouts<S>(stream: S, timeouts: Timeouts) -> (TimeoutStream<S>, oneshot::Sender<()>) {
         let (open, closed) = oneshot::channel();
         (TimeoutStream::new(stream, timeouts, closed), open)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_reads_nothing_is_given_up() {
+    async fn write_times_out_when_client_reads_nothing() {
         let (client, server) = tokio::io::duplex(16);
-        let (mut server, _open) = limited(server, LIMITS);
-        let begin = Instant::now();
+        let (mut server, _open) = with_timeouts(server, TIMEOUTS);
+
+        let start = Instant::now();
         let error = server.write_all(&[0; 100]).await.unwrap_err();
-        assert_eq!((error.kind(), begin.elapsed().as_secs()), (io::ErrorKind::TimedOut, 30));
+
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        assert_eq!(start.elapsed().as_secs(), 30);
         drop(client);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_reads_slowly_is_served_while_the_connection_may_last() {
+    async fn slow_reader_is_served_until_the_connection_lifetime_ends() {
         let (mut client, server) = tokio::io::duplex(16);
-        let (mut server, _open) = limited(server, LIMITS);
+        let (mut server, _open) = with_timeouts(server, TIMEOUTS);
         let reading = tokio::spawn(async move {
-            let mut all = 0;
+            let mut total = 0;
             loop {
-                tokio::time::sleep(WRITE / 2).await;
+                tokio::time::sleep(WRITE_TIMEOUT / 2).await;
                 match client.read(&mut [0; 16]).await.unwrap() {
-                    0 => return all,
-                    some => all += some,
+                    0 => return total,
+                    count => total += count,
                 }
             }
         });
+
         server.write_all(&[0; 100]).await.unwrap();
-        let begin = Instant::now();
-        assert!(
-            timeout(LIFETIME, server.write_all(&[0; 10_000]))
-                .await
-                .unwrap()
-                .is_err()
-        );
-        assert!(begin.elapsed() > LIFETIME / 2);
+        let start = Instant::now();
+        let long_write = timeout(LIFETIME, server.write_all(&[0; 10_000])).await.unwrap();
+
+        assert!(long_write.is_err());
+        assert!(start.elapsed() > LIFETIME / 2);
         drop(server);
         assert!(reading.await.unwrap() > 500);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_has_a_time_to_be_taken_in_however_slowly_it_is() {
+    async fn whole_write_timeout_applies_even_if_client_keeps_reading() {
         let (mut client, server) = tokio::io::duplex(16);
         let timeouts = Timeouts {
             whole_write: true,
             lifetime: None,
-            ..LIMITS
+            ..TIMEOUTS
         };
-        let (mut server, _open) = limited(server, timeouts);
+        let (mut server, _open) = with_timeouts(server, timeouts);
         tokio::spawn(async move {
-            while client.read(&mut [0; 4]).await.is_ok_and(|some| some > 0) {
-                tokio::time::sleep(WRITE / 10).await;
+            while client.read(&mut [0; 4]).await.is_ok_and(|count| count > 0) {
+                tokio::time::sleep(WRITE_TIMEOUT / 10).await;
             }
         });
-        let begin = Instant::now();
+
+        let start = Instant::now();
         server.write_all(&[0; 32]).await.unwrap();
-        assert!(begin.elapsed() < WRITE);
-        let begin = Instant::now();
+        assert!(start.elapsed() < WRITE_TIMEOUT);
+
+        let start = Instant::now();
         let error = server.write_all(&[0; 1000]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        assert!(begin.elapsed() < WRITE * 2);
+        assert!(start.elapsed() < WRITE_TIMEOUT * 2);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_has_to_go_goes_at_once() {
+    async fn read_aborts_at_once_when_the_connection_is_evicted() {
         let (_client, server) = tokio::io::duplex(16);
-        let (mut server, open) = limited(server, LIMITS);
-        let begin = Instant::now();
+        let (mut server, open) = with_timeouts(server, TIMEOUTS);
+        let start = Instant::now();
         let reading = tokio::spawn(async move { server.read(&mut [0; 1]).await });
+
         drop(open);
+
         let error = reading.await.unwrap().unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
-        assert!(begin.elapsed() < WRITE);
+        assert!(start.elapsed() < WRITE_TIMEOUT);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_says_nothing_is_given_up_in_the_end() {
+    async fn read_times_out_when_client_sends_nothing() {
         let (_client, server) = tokio::io::duplex(16);
-        let (mut server, _open) = limited(server, LIMITS);
-        let heard = timeout(LIFETIME * 2, server.read(&mut [0; 1])).await.unwrap();
-        assert_eq!(heard.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        let (mut server, _open) = with_timeouts(server, TIMEOUTS);
+
+        let result = timeout(LIFETIME * 2, server.read(&mut [0; 1])).await.unwrap();
+
+        assert_eq!(result.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 }

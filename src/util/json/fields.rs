@@ -113,24 +113,25 @@ mod tests {
 
     proptest! {
         #[test]
-        fn few_and_many_fields_behave_as_a_map(pairs in vec(("[a-t]{2}", any::<bool>()), 1..2 * MAX_UNSORTED)) {
+        fn fields_behave_like_a_map_at_any_size(pairs in vec(("[a-t]{2}", any::<bool>()), 1..2 * MAX_UNSORTED)) {
             let mut map: BTreeMap<_, _> = pairs.iter().cloned().collect();
-            let made = fields(pairs.iter());
-            prop_assert_eq!(made.is_ok(), map.len() == pairs.len());
-            let Ok(mut made) = made else { return Ok(()) };
+            let actual = fields(pairs.iter());
+            prop_assert_eq!(actual.is_ok(), map.len() == pairs.len(), "only duplicate names are an error");
+            let Ok(mut actual) = actual else { return Ok(()) };
             let reversed = fields(pairs.iter().rev()).unwrap();
-            prop_assert_eq!(&made, &reversed);
+            prop_assert_eq!(&actual, &reversed);
 
-            made.insert_if_absent("a", Json::Bool(true));
-            made.insert_if_absent("a", Json::Null);
+            actual.insert_if_absent("a", Json::Bool(true));
+            actual.insert_if_absent("a", Json::Null);
             map.insert("a".to_owned(), true);
-            prop_assert_ne!(&reversed, &made);
+            prop_assert_ne!(&reversed, &actual);
             for (name, value) in &map {
-                prop_assert_eq!(made.get(name), Some(&Json::Bool(*value)));
+                prop_assert_eq!(actual.get(name), Some(&Json::Bool(*value)));
             }
-            made.remove(&pairs[0].0);
-            prop_assert_eq!(made.get(&pairs[0].0), None);
-            prop_assert_ne!(&made, &reversed);
+
+            actual.remove(&pairs[0].0);
+            prop_assert_eq!(actual.get(&pairs[0].0), None);
+            prop_assert_ne!(&actual, &reversed);
         }
     }
 }

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_twice_is_an_error_at_any_depth() {
+    fn duplicate_key_is_rejected_at_any_depth() {
         for text in [
             r#"{"a":1,"a":1}"#,
             r#"[{"b":{"a":1,"c":2,"a":3}}]"#,
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn managed_fields_are_left_out() {
+    fn metadata_managed_fields_are_skipped() {
         let object =
             |managed: &str| format!(r#"{{"metadata":{{"name":"a","managedFields":{managed}}},"managedFields":[1]}}"#);
         for managed in [
@@ -217,31 +217,31 @@ mod tests {
             r#"[{"fieldsV1":{"f:a":{".":{},"k:{\"b\":1}":-1.5e3}}}]"#,
             r#"[{"f:a":{},"f:a":{}}]"#,
         ] {
-            let read = read_object(&object(managed)).unwrap();
-            assert_eq!(read.to_string(), r#"{"managedFields":[1],"metadata":{"name":"a"}}"#);
+            let parsed = read_object(&object(managed)).unwrap().to_string();
+            assert_eq!(parsed, r#"{"managedFields":[1],"metadata":{"name":"a"}}"#, "{managed}");
         }
-        assert!(
-            read_object(&object(r#"[],"managedFields":[]"#))
-                .unwrap_err()
-                .contains("is given twice")
-        );
-        assert!(read_object(&object(r#"[{"f:a":}]"#)).is_err(), "it is no JSON");
+
+        let error = read_object(&object(r#"[],"managedFields":[]"#)).unwrap_err();
+        assert!(error.contains("is given twice"), "{error}");
+        assert!(read_object(&object(r#"[{"f:a":}]"#)).is_err(), "invalid JSON");
     }
 
     #[test]
-    fn what_holds_too_many_values_is_an_error() {
+    fn document_with_too_many_values_is_rejected() {
         let list = |length: usize| format!("[{}]", vec![r#"{"":0}"#; length].join(","));
-        // Each is an element and holds a field; one more place is asked for where a list ends.
+
+        // Each element counts as two values, the object and its field. The end of the list counts as one more.
         assert!(read(&list(MAX_VALUES / 2 - 1)).is_ok());
         for text in [list(MAX_VALUES / 2 + 1), list(600_000)] {
             assert!(read(&text).unwrap_err().contains("more than 20000 values"));
         }
+
         let managed = format!(r#"{{"metadata":{{"managedFields":{}}}}}"#, list(MAX_VALUES));
-        assert!(read_object(&managed).is_ok(), "they are left out");
+        assert!(read_object(&managed).is_ok(), "managedFields do not count");
     }
 
     #[test]
-    fn what_nests_too_deeply_is_an_error() {
+    fn deeply_nested_document_is_rejected() {
         assert!(read(&format!("{}{}", "[".repeat(100_000), "]".repeat(100_000))).is_err());
     }
 
@@ -265,7 +265,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn other_json_is_read_as_serde_json_reads_it(value in any_json()) {
+        fn valid_json_parses_the_same_as_with_serde_json(value in any_json()) {
             let text = value.to_string();
             prop_assert_eq!(read(&text).unwrap(), serde_json::from_str::<Value>(&text).unwrap());
         }
