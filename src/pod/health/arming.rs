@@ -211,205 +211,176 @@ fn set_command(parameters: &Parameters) -> Option<String> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
     use super::*;
+    use crate::pod::health::fixtures::{recorded_info, recorded_json};
     use crate::util::recorded::recorded;
-
-    pub(crate) fn info(name: &str) -> Value {
-        serde_json::from_str::<Value>(&recorded(name)).unwrap()["info"].take()
-    }
 
     fn parameters(fields: &Value) -> Parameters {
         serde_json::from_value(fields.clone()).unwrap()
     }
 
+    /// A vote for a base fee of 200 at `time`. The recorded ledger has a base fee of 100.
+    fn fee_at(time: i64) -> Value {
+        json!({ "baseFee": 200, "time": time })
+    }
+
+    /// Returns the command that the sidecar sends when the operator requests `desired` and stellar-core has `armed`.
+    fn command_for(desired: &Value, armed: &Value, ledger_info: &LedgerInfo) -> Option<String> {
+        let (due, _) = due_parameters(&parameters(desired), ledger_info, SorobanSettings::InForce);
+        update_command(&due, &parameters(armed), ledger_info)
+    }
+
     /// The ledger of `core-info-armed.json` closed at this time.
     const CLOSED: i64 = 1_798_182_779;
-    const SET: &str = "/upgrades?mode=set&upgradetime=2026-12-25T07:12:59Z";
 
     #[test]
-    fn only_what_the_ledger_lacks_is_armed() {
-        let ledger_info = LedgerInfo::from_info(&info("core-info-armed.json")).unwrap();
-        let later = "/upgrades?mode=set&upgradetime=2026-12-25T08:12:59Z&basefee=200";
-        for (desired, armed, expected) in [
-            (json!({}), json!({}), None),
-            (json!({ "baseFee": 100, "maxTxSetSize": 100 }), json!({}), None),
-            (
-                json!({ "protocolVersion": 27, "baseFee": 100, "baseReserve": 5 }),
-                json!({}),
-                Some(format!("{SET}&protocolversion=27&basereserve=5")),
-            ),
-            (
-                json!({ "baseFee": 200 }),
-                json!({ "baseFee": 200, "time": CLOSED - 60 }),
-                None,
-            ),
-            (
-                json!({ "baseFee": 200 }),
-                json!({ "baseFee": 200, "time": CLOSED + 60 }),
-                Some(format!("{SET}&basefee=200")),
-            ),
-            // It has expired.
-            (
-                json!({ "baseFee": 200, "time": CLOSED - 3600 }),
-                json!({ "time": CLOSED - 3600 }),
-                Some(format!("{SET}&basefee=200")),
-            ),
-            (
-                json!({ "baseFee": 200, "time": CLOSED + 3600 }),
-                json!({ "baseFee": 200 }),
-                Some(later.to_owned()),
-            ),
-            (
-                json!({ "baseFee": 200, "time": CLOSED + 3600 }),
-                json!({ "baseFee": 200, "time": CLOSED + 3600 }),
-                None,
-            ),
-            // It is withdrawn.
-            (
-                json!({}),
-                json!({ "protocolVersion": 27 }),
-                Some(CLEAR_COMMAND.to_owned()),
-            ),
-            (json!({ "protocolVersion": 28 }), json!({}), None),
+    fn private_network_arms_only_values_that_the_ledger_lacks() {
+        let ledger_info = LedgerInfo::from_info(&recorded_info("core-info-armed.json")).unwrap();
+        let none = json!({});
+        let fee = json!({ "baseFee": 200 });
+        let in_force = json!({ "baseFee": 100, "maxTxSetSize": 100 });
+        let partly_new = json!({ "protocolVersion": 27, "baseFee": 100, "baseReserve": 5 });
+        let protocol = |version: u32| json!({ "protocolVersion": version });
+        let expired = json!({ "time": CLOSED - 3600 });
+        let in_an_hour = fee_at(CLOSED + 3600);
+
+        let set_new = "/upgrades?mode=set&upgradetime=2026-12-25T07:12:59Z&protocolversion=27&basereserve=5";
+        let set_now = "/upgrades?mode=set&upgradetime=2026-12-25T07:12:59Z&basefee=200";
+        let set_later = "/upgrades?mode=set&upgradetime=2026-12-25T08:12:59Z&basefee=200";
+
+        for (case, desired, armed, expected) in [
+            ("nothing requested", &none, &none, None),
+            ("already in force", &in_force, &none, None),
+            ("some values are new", &partly_new, &none, Some(set_new)),
+            ("already armed", &fee, &fee_at(CLOSED - 60), None),
+            ("armed too late", &fee, &fee_at(CLOSED + 60), Some(set_now)),
+            ("vote expired", &fee_at(CLOSED - 3600), &expired, Some(set_now)),
+            ("armed too early", &in_an_hour, &fee, Some(set_later)),
+            ("armed for the requested time", &in_an_hour, &in_an_hour, None),
+            ("request withdrawn", &none, &protocol(27), Some(CLEAR_COMMAND)),
+            ("unsupported protocol", &protocol(28), &none, None),
         ] {
-            let (due, _) = due_parameters(&parameters(&desired), &ledger_info, SorobanSettings::InForce);
-            assert_eq!(
-                update_command(&due, &parameters(&armed), &ledger_info),
-                expected,
-                "{desired} {armed}"
-            );
+            assert_eq!(command_for(desired, armed, &ledger_info).as_deref(), expected, "{case}");
         }
     }
 
     #[test]
-    fn on_a_public_network_a_vote_has_only_its_own_time() {
-        let mut info = info("core-info-armed.json");
+    fn public_network_vote_keeps_its_time_and_expires_after_15_minutes() {
+        let mut info = recorded_info("core-info-armed.json");
         info["network"] = json!(Network::parse("mainnet").passphrase());
-        let vote = |time: i64| json!({ "baseFee": 200, "time": time });
-        let by_hand = json!({ "baseFee": 300, "time": CLOSED + 99 });
-        let earlier = "/upgrades?mode=set&upgradetime=2026-12-25T07:02:59Z&basefee=200";
-        for (desired, armed, age, expected, has_expired) in [
-            (vote(CLOSED - 600), json!({}), 1, Some(earlier), false),
-            (vote(CLOSED - 600), vote(CLOSED - 600), 1, None, false),
-            (vote(CLOSED - 600), vote(CLOSED - 5), 1, Some(earlier), false),
-            // The next ledger may have dropped it.
-            (vote(CLOSED - 895), json!({}), 1, None, false),
-            (vote(CLOSED - 900), json!({}), 0, None, true),
-            (vote(CLOSED - 900), by_hand.clone(), 1, None, true),
-            (
-                json!({ "baseFee": 100, "time": CLOSED - 900 }),
-                by_hand.clone(),
-                1,
-                None,
-                true,
-            ),
-            // The validator catches up, and its ledger is from before the vote.
-            (vote(CLOSED + 60), by_hand.clone(), 3600, None, true),
-            (json!({}), by_hand.clone(), 1, Some(CLEAR_COMMAND), false),
+        let none = json!({});
+        let open = fee_at(CLOSED - 600);
+        let expired = fee_at(CLOSED - 900);
+        let in_force = json!({ "baseFee": 100, "time": CLOSED - 900 });
+        let manual = json!({ "baseFee": 300, "time": CLOSED + 99 });
+        let set = Some("/upgrades?mode=set&upgradetime=2026-12-25T07:02:59Z&basefee=200");
+
+        for (case, desired, armed, ledger_age, command, has_expired) in [
+            ("not armed yet", &open, &none, 1, set, false),
+            ("already armed", &open, &open, 1, None, false),
+            ("armed for another time", &open, &fee_at(CLOSED - 5), 1, set, false),
+            ("about to expire", &fee_at(CLOSED - 895), &none, 1, None, false),
+            ("just expired", &expired, &none, 0, None, true),
+            ("expired, manual vote stays", &expired, &manual, 1, None, true),
+            ("in force, manual vote stays", &in_force, &manual, 1, None, true),
+            ("still catching up", &fee_at(CLOSED + 60), &manual, 3600, None, true),
+            ("request withdrawn", &none, &manual, 1, Some(CLEAR_COMMAND), false),
         ] {
-            info["ledger"]["age"] = json!(age);
-            let (ledger_info, desired) = (LedgerInfo::from_info(&info).unwrap(), parameters(&desired));
-            let (due, _) = due_parameters(&desired, &ledger_info, SorobanSettings::InForce);
-            let command = update_command(&due, &parameters(&armed), &ledger_info);
-            assert_eq!(
-                (command.as_deref(), ledger_info.has_expired(&desired)),
-                (expected, has_expired),
-                "{desired:?} {armed}"
-            );
+            info["ledger"]["age"] = json!(ledger_age);
+            let ledger_info = LedgerInfo::from_info(&info).unwrap();
+
+            assert_eq!(command_for(desired, armed, &ledger_info).as_deref(), command, "{case}");
+            assert_eq!(ledger_info.has_expired(&parameters(desired)), has_expired, "{case}");
         }
     }
 
     #[test]
-    fn a_freeze_list_is_in_force_once_it_would_change_nothing() {
+    fn freeze_list_delta_is_in_force_once_it_would_change_nothing() {
         let entries = |entry: Value| json!({ "ConfigSettingsEntries": [entry] }).to_string();
         let frozen = entries(json!({ "frozenLedgerKeys": { "keys": ["0a", "0b"] } }));
         let bypass = entries(json!({ "freezeBypassTxs": { "txHashes": ["0a", "0b"] } }));
-        for (added, removed, expected) in [
-            (&["0a"][..], &["0c"][..], SorobanSettings::InForce),
-            (&["0c"], &["0c"], SorobanSettings::InForce),
-            (&["0a", "0c"], &[], SorobanSettings::Proposed),
-            (&[], &["0b"], SorobanSettings::Proposed),
+
+        for (case, added, removed, expected) in [
+            ("already applied", &["0a"][..], &["0c"][..], SorobanSettings::InForce),
+            ("adds and removes one key", &["0c"], &["0c"], SorobanSettings::InForce),
+            ("adds a new key", &["0a", "0c"], &[], SorobanSettings::Proposed),
+            ("removes a listed key", &[], &["0b"], SorobanSettings::Proposed),
         ] {
             let delta = json!({ "frozenLedgerKeysDelta": { "keysToFreeze": added, "keysToUnfreeze": removed } });
-            assert_eq!(
-                SorobanSettings::compare(&entries(delta), &frozen),
-                expected,
-                "{added:?} {removed:?}"
-            );
+            assert_eq!(SorobanSettings::compare(&entries(delta), &frozen), expected, "{case}");
+
             let delta = json!({ "freezeBypassTxsDelta": { "addTxs": added, "removeTxs": removed } });
-            assert_eq!(
-                SorobanSettings::compare(&entries(delta), &bypass),
-                expected,
-                "{added:?} {removed:?}"
-            );
+            assert_eq!(SorobanSettings::compare(&entries(delta), &bypass), expected, "{case}");
         }
     }
 
     #[test]
-    fn a_settings_key_waits_for_its_protocol_and_its_entry() {
+    fn soroban_key_is_armed_only_after_protocol_upgrade_and_upload() {
         let desired = parameters(&json!({ "protocolVersion": 27, "sorobanSettingsKey": "a+/=&mode=clear" }));
-        let before = LedgerInfo::from_info(&info("core-info-armed.json")).unwrap();
-        let (first, progress) = due_parameters(&desired, &before, SorobanSettings::Missing);
-        assert_eq!((first.soroban_settings_key, progress), (None, Progress::Armed));
-        let after = LedgerInfo::from_info(&info("core-info-protocol27.json")).unwrap();
-        assert!(matches!(
-            due_parameters(&desired, &after, SorobanSettings::Missing).1,
-            Progress::Refused(_)
-        ));
-        assert_eq!(
-            due_parameters(&desired, &after, SorobanSettings::InForce).1,
-            Progress::Applied
-        );
-        let (second, _) = due_parameters(&desired, &after, SorobanSettings::Proposed);
-        let command = update_command(&second, &Parameters::default(), &after).unwrap();
-        assert!(
-            command.ends_with("Z&configupgradesetkey=a%2B%2F%3D%26mode%3Dclear"),
-            "{command}"
-        );
+        let before_upgrade = LedgerInfo::from_info(&recorded_info("core-info-armed.json")).unwrap();
+        let after_upgrade = LedgerInfo::from_info(&recorded_info("core-info-protocol27.json")).unwrap();
+
+        let (due, progress) = due_parameters(&desired, &before_upgrade, SorobanSettings::Missing);
+        assert_eq!((due.soroban_settings_key, progress), (None, Progress::Armed));
+
+        let (_, progress) = due_parameters(&desired, &after_upgrade, SorobanSettings::Missing);
+        assert!(matches!(progress, Progress::Refused(_)), "{progress:?}");
+
+        let (due, _) = due_parameters(&desired, &after_upgrade, SorobanSettings::Proposed);
+        let command = update_command(&due, &Parameters::default(), &after_upgrade).unwrap();
+        let escaped_key = "Z&configupgradesetkey=a%2B%2F%3D%26mode%3Dclear";
+        assert!(command.ends_with(escaped_key), "{command}");
+
+        let (_, progress) = due_parameters(&desired, &after_upgrade, SorobanSettings::InForce);
+        assert_eq!(progress, Progress::Applied);
     }
 
     #[test]
-    fn settings_are_in_force_once_the_ledger_has_each_entry() {
+    fn soroban_settings_are_in_force_once_the_ledger_has_each_entry() {
         let entries = |sizes: &[u32]| json!({ "ConfigSettingsEntries": sizes }).to_string();
-        assert_eq!(
-            SorobanSettings::compare(&entries(&[1]), &entries(&[1, 2])),
-            SorobanSettings::InForce
-        );
-        assert_eq!(
-            SorobanSettings::compare(&entries(&[1, 3]), &entries(&[1, 2])),
-            SorobanSettings::Proposed
-        );
-        assert_eq!(
-            SorobanSettings::compare("configUpgradeSet is missing or invalid", &entries(&[1])),
-            SorobanSettings::Missing
-        );
+        let not_uploaded = "configUpgradeSet is missing or invalid".to_owned();
+
+        for (proposed, current, expected) in [
+            (entries(&[1]), entries(&[1, 2]), SorobanSettings::InForce),
+            (entries(&[1, 3]), entries(&[1, 2]), SorobanSettings::Proposed),
+            (not_uploaded, entries(&[1]), SorobanSettings::Missing),
+        ] {
+            assert_eq!(SorobanSettings::compare(&proposed, &current), expected, "{proposed}");
+        }
     }
 
     #[test]
-    fn recorded_answers_are_read_back() {
-        let exchanges: Vec<Value> = serde_json::from_str(&recorded("core-upgrades-exchanges.json")).unwrap();
-        let read = |place: usize| parse_armed(exchanges[place]["body"].as_str().unwrap());
-        assert_eq!(read(0), Some(Parameters::default()));
-        let both = json!({ "protocolVersion": 27, "baseReserve": 5_000_000, "time": 1_798_186_380 });
-        assert_eq!(read(2), Some(parameters(&both)));
-        assert_eq!(read(4).unwrap().base_fee, Some(200));
-        assert!((7..exchanges.len()).all(|place| read(place).is_none()));
-        let key = parse_armed(&recorded("core-upgrades-get-config-armed.json")).unwrap();
-        assert!(key.soroban_settings_key.unwrap().starts_with("45NamETDG+/J"));
+    fn parse_armed_reads_recorded_responses_and_rejects_errors() {
+        let recording = recorded_json("core-upgrades-exchanges.json");
+        let exchanges = recording.as_array().unwrap();
+        let parse = |index: usize| parse_armed(exchanges[index]["body"].as_str().unwrap());
+
+        assert_eq!(parse(0), Some(Parameters::default()));
+        let two_values = json!({ "protocolVersion": 27, "baseReserve": 5_000_000, "time": 1_798_186_380 });
+        assert_eq!(parse(2), Some(parameters(&two_values)));
+        assert_eq!(parse(4).unwrap().base_fee, Some(200));
+        for index in 7..exchanges.len() {
+            assert_eq!(parse(index), None, "response {index} describes no vote");
+        }
+
+        let with_key = parse_armed(&recorded("core-upgrades-get-config-armed.json")).unwrap();
+        assert!(with_key.soroban_settings_key.unwrap().starts_with("45NamETDG+/J"));
     }
 
     proptest! {
         #[test]
-        fn no_vote_goes_back_or_beyond_the_binary_or_before_its_time(
+        fn vote_is_never_a_downgrade_unsupported_or_early(
             desired in 0..40_u32, ledger in 0..40_u32, supported in 0..40_u32, time in 0..99_i64, closed in 1..99_i64,
         ) {
             let info = json!({ "protocol_version": supported, "ledger": { "version": ledger, "closeTime": closed } });
             let desired = parameters(&json!({ "protocolVersion": desired, "time": time }));
+
             let (due, _) = due_parameters(&desired, &LedgerInfo::from_info(&info).unwrap(), SorobanSettings::InForce);
+
             prop_assert!(due.protocol_version.is_none_or(|protocol| ledger < protocol && protocol <= supported));
             prop_assert!(due.time >= time);
         }

@@ -81,64 +81,69 @@ fn replayed_ledger(latest: &LatestPoll, backed_up_ledger: u32) -> Option<u32> {
 mod tests {
     use super::*;
 
+    /// Runs `monitor` for `duration`, and returns the progress that it last reported.
+    async fn monitor_for(duration: Duration, fetch: impl Fn() -> Option<Progress>, poll: LatestPoll) -> Progress {
+        let (_, latest) = watch::channel(poll);
+        let diagnostics = watch::Sender::new(Diagnostics::default());
+        let monitoring = monitor(|| std::future::ready(fetch()), latest, &diagnostics);
+        let _ = tokio::time::timeout(duration, monitoring).await;
+        diagnostics.borrow().backup.unwrap()
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn a_backup_is_stale_unless_its_ledger_rises() {
-        type Answer = fn(u32) -> Option<u32>;
-        let answers: [(Answer, bool); 4] = [
-            (|seconds| Some(seconds / 400), false),
-            (|_| Some(63), true),
-            (|seconds| Some(seconds % 2 * 63), true),
-            (|_| None, true),
+    async fn backup_becomes_stale_unless_its_ledger_rises() {
+        type LedgerAtSecond = fn(u32) -> Option<u32>;
+        let cases: [(&str, LedgerAtSecond, bool); 4] = [
+            ("rises slowly", |second| Some(second / 400), false),
+            ("stands still", |_| Some(63), true),
+            ("goes back and forth", |second| Some(second % 2 * 63), true),
+            ("no response", |_| None, true),
         ];
-        for (answer, is_stale) in answers {
-            let (diagnostics, begin) = (watch::Sender::new(Diagnostics::default()), Instant::now());
+
+        for (case, ledger_at, is_stale) in cases {
+            let start = Instant::now();
             let fetch = || {
-                std::future::ready(answer(begin.elapsed().as_secs() as u32).map(|ledger| Progress {
-                    ledger,
+                Some(Progress {
+                    ledger: ledger_at(start.elapsed().as_secs() as u32)?,
                     ..Progress::default()
-                }))
+                })
             };
-            let _ = tokio::time::timeout(
-                STALE_AFTER * 2,
-                monitor(fetch, watch::Sender::default().subscribe(), &diagnostics),
-            )
-            .await;
-            assert_eq!(diagnostics.borrow().backup.unwrap().is_stale, is_stale);
+
+            let progress = monitor_for(STALE_AFTER * 2, fetch, LatestPoll::default()).await;
+
+            assert_eq!(progress.is_stale, is_stale, "{case}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_backup_that_is_far_behind_its_volume_is_stale_at_once() {
-        let diagnostics = watch::Sender::new(Diagnostics::default());
-        let fetch = || std::future::ready(from_text(r#"{"ledger":63,"isStale":true}"#));
-        let _ = tokio::time::timeout(
-            POLL_INTERVAL,
-            monitor(fetch, watch::Sender::default().subscribe(), &diagnostics),
-        )
-        .await;
-        assert!(diagnostics.borrow().backup.unwrap().is_stale);
+    async fn backup_is_stale_at_once_when_history_sidecar_reports_it() {
+        let fetch = || from_text(r#"{"ledger":63,"isStale":true}"#);
+
+        let progress = monitor_for(POLL_INTERVAL, fetch, LatestPoll::default()).await;
+
+        assert!(progress.is_stale);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stellar_core_below_its_own_archive_replays() {
-        let (not_voting, voting) = (
-            || Verdict::NotVoting(String::new()),
-            Verdict::Voting {
-                ledger: 126,
-                until: POLL_INTERVAL,
-            },
-        );
-        for (verdict, own, expected) in [
-            (not_voting(), 70, Some(70)),
-            (not_voting(), 127, None),
-            (voting, 126, None),
+    async fn replay_is_reported_while_core_is_behind_backup_and_not_voting() {
+        let fetch = || from_text(r#"{"ledger":127}"#);
+        let not_voting = Verdict::NotVoting(String::new());
+        let voting = Verdict::Voting {
+            ledger: 126,
+            until: POLL_INTERVAL,
+        };
+
+        for (case, verdict, core_ledger, expected) in [
+            ("behind the backup", not_voting.clone(), 70, Some(70)),
+            ("level with the backup", not_voting, 127, None),
+            ("behind but voting", voting, 126, None),
         ] {
-            let info = serde_json::json!({ "info": { "ledger": { "num": own, "hash": "ab".repeat(32) } } });
-            let (_, core) = watch::channel(LatestPoll::new(verdict, Some(&info.to_string())));
-            let diagnostics = watch::Sender::new(Diagnostics::default());
-            let fetch = || std::future::ready(from_text(r#"{"ledger":127}"#));
-            let _ = tokio::time::timeout(POLL_INTERVAL, monitor(fetch, core, &diagnostics)).await;
-            assert_eq!(diagnostics.borrow().backup.unwrap().replayed, expected);
+            let info = serde_json::json!({ "info": { "ledger": { "num": core_ledger, "hash": "ab".repeat(32) } } });
+            let poll = LatestPoll::new(verdict, Some(&info.to_string()));
+
+            let progress = monitor_for(POLL_INTERVAL, fetch, poll).await;
+
+            assert_eq!(progress.replayed, expected, "{case}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The loop beside a simulated stellar-core: what it is told to dial, and when.
+//! Tests which `connect` commands the `Connector` sends to a mock stellar-core as the peer list changes.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -13,13 +13,14 @@ const NETWORK: &str = "Private ; 2026";
 
 /// A stellar-core that connects to every address that it is told to dial.
 #[derive(Clone, Default)]
-struct Core {
+struct MockCore {
+    /// The addresses of the open connections.
     open: Arc<Mutex<BTreeSet<String>>>,
     /// The path of each request.
-    asked: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
-impl Core {
+impl MockCore {
     async fn start(&self) -> StellarCore {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/info", listener.local_addr().unwrap());
@@ -29,16 +30,16 @@ impl Core {
                 let mut request = [0; 1024];
                 let length = stream.read(&mut request).await.unwrap();
                 let request = String::from_utf8_lossy(&request[..length]).into_owned();
-                let answer = core.answer(request.split(' ').nth(1).unwrap());
-                let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", answer.len());
-                let _ = stream.write_all((head + &answer).as_bytes()).await;
+                let body = core.respond(request.split(' ').nth(1).unwrap());
+                let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
+                let _ = stream.write_all((head + &body).as_bytes()).await;
             }
         });
         StellarCore::new(url.parse().unwrap())
     }
 
-    fn answer(&self, path: &str) -> String {
-        self.asked.lock().unwrap().push(path.to_owned());
+    fn respond(&self, path: &str) -> String {
+        self.requests.lock().unwrap().push(path.to_owned());
         let mut open = self.open.lock().unwrap();
         if let Some(peer) = path.strip_prefix("/connect?peer=") {
             open.insert(peer.replace("&port=", ":"));
@@ -53,17 +54,17 @@ impl Core {
     }
 
     /// The requests since the last call.
-    fn asked(&self) -> Vec<String> {
-        std::mem::take(&mut self.asked.lock().unwrap())
+    fn take_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.requests.lock().unwrap())
     }
 }
 
-fn connect(last: u8) -> String {
-    format!("/connect?peer=10.0.0.{last}&port=11625")
+fn connect_to(number: u8) -> String {
+    format!("/connect?peer=10.0.0.{number}&port=11625")
 }
 
-/// The list of these validators, each at the address with its number.
-fn list(network: &str, members: &[u8]) -> String {
+/// Returns a peer list in which `validator-N` has the address `10.0.0.N`.
+fn peer_list_json(network: &str, members: &[u8]) -> String {
     let member = |number: &u8| PeerRecord {
         node: NodeId::new("stellar", format!("validator-{number}")),
         port: 11625,
@@ -77,14 +78,14 @@ fn list(network: &str, members: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn stellar_core_dials_the_members_that_join_and_no_other() {
+async fn connector_dials_only_unconnected_members_of_its_network() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("peers.json");
-    let core = Core::default();
+    let core = MockCore::default();
     let group = GroupArgs {
         peers: Some(file.clone()),
         node: Some(NodeId::new("stellar", "validator-1")),
-        // No DNS server knows a name below it (RFC 6761).
+        // No name under `invalid` resolves (RFC 6761), so the listed addresses are dialled.
         cluster_domain: Some("invalid".to_owned()),
     };
     let mut connector = Connector::new(core.start().await, group).unwrap();
@@ -92,15 +93,18 @@ async fn stellar_core_dials_the_members_that_join_and_no_other() {
     let mut round = async |connector: &mut Connector| {
         now += POLL_INTERVAL;
         connector.round(now, &core.info()).await;
-        core.asked()
+        core.take_requests()
     };
+
     assert!(round(&mut connector).await.is_empty(), "there is no list yet");
-    std::fs::write(&file, list(NETWORK, &[1, 2])).unwrap();
-    assert_eq!(round(&mut connector).await, ["/peers".to_owned(), connect(2)]);
-    assert_eq!(round(&mut connector).await, ["/peers"], "it is connected");
+
+    std::fs::write(&file, peer_list_json(NETWORK, &[1, 2])).unwrap();
+    assert_eq!(round(&mut connector).await, ["/peers".to_owned(), connect_to(2)]);
+    assert_eq!(round(&mut connector).await, ["/peers"], "validator-2 is connected");
     assert!(round(&mut connector).await.is_empty(), "nothing changed");
-    std::fs::write(&file, list(NETWORK, &[1, 2, 3])).unwrap();
-    assert_eq!(round(&mut connector).await, ["/peers".to_owned(), connect(3)]);
+
+    std::fs::write(&file, peer_list_json(NETWORK, &[1, 2, 3])).unwrap();
+    assert_eq!(round(&mut connector).await, ["/peers".to_owned(), connect_to(3)]);
     assert_eq!(round(&mut connector).await, ["/peers"]);
     let connected = Connections {
         listed: 2,
@@ -109,10 +113,12 @@ async fn stellar_core_dials_the_members_that_join_and_no_other() {
         delivered: Some(connector.peer_list.as_ref().unwrap().version),
     };
     assert_eq!(connector.state, connected);
+
     // A connection was lost.
     core.open.lock().unwrap().remove("10.0.0.2:11625");
-    assert_eq!(round(&mut connector).await, ["/peers".to_owned(), connect(2)]);
-    for unusable in [list("Another ; 2026", &[1, 4]), "{}".to_owned()] {
+    assert_eq!(round(&mut connector).await, ["/peers".to_owned(), connect_to(2)]);
+
+    for unusable in [peer_list_json("Another ; 2026", &[1, 4]), "{}".to_owned()] {
         std::fs::write(&file, &unusable).unwrap();
         assert!(round(&mut connector).await.is_empty(), "{unusable}");
     }

@@ -217,6 +217,8 @@ mod tests {
 
     use super::*;
 
+    const SECOND: Duration = Duration::from_secs(1);
+
     fn node(index: usize) -> NodeId {
         NodeId::new("stellar", format!("validator-{index}"))
     }
@@ -236,118 +238,128 @@ mod tests {
         PeerList::new(Timestamp::UNIX_EPOCH, members.map(member).collect())
     }
 
-    /// Connections to these members.
-    fn open(members: &[usize]) -> OpenConnections {
+    /// Returns established connections to the addresses with these indexes.
+    fn connected_to(members: &[usize]) -> OpenConnections {
         OpenConnections {
             established: members.iter().copied().map(address).collect(),
             pending: BTreeSet::new(),
         }
     }
 
-    fn dials(planner: &mut DialPlanner, now: Duration, list: &PeerList, member: usize, at: usize) {
+    /// Records that `member` was dialled at the address with the index `dialled`.
+    fn record_dial(planner: &mut DialPlanner, now: Duration, list: &PeerList, member: usize, dialled: usize) {
         let peer = list.members.iter().find(|peer| peer.node == node(member)).unwrap();
-        planner.record_attempt(now, peer, Some(address(at)));
+        planner.record_attempt(now, peer, Some(address(dialled)));
     }
 
-    fn names(round: &DialPlan<'_>) -> BTreeSet<String> {
-        round.due.iter().map(|member| member.node.name.clone()).collect()
+    fn due_names(plan: &DialPlan<'_>) -> BTreeSet<String> {
+        plan.due.iter().map(|member| member.node.name.clone()).collect()
     }
-
-    const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn members_without_a_connection_are_dialled_and_later_again() {
-        let (mut planner, list) = (DialPlanner::new(node(1)), list(1..5));
-        let two = open(&[2]);
-        let round = planner.plan(SECOND, &list, &two);
-        assert_eq!((round.connected, round.has_enough_connections), (1, false));
-        assert_eq!(
-            names(&round),
-            BTreeSet::from(["validator-3".to_owned(), "validator-4".to_owned()])
-        );
-        dials(&mut planner, SECOND, &list, 3, 3);
-        assert_eq!(
-            names(&planner.plan(2 * SECOND, &list, &two)),
-            BTreeSet::from(["validator-4".to_owned()])
-        );
+    fn unconnected_members_are_dialled_with_exponential_backoff() {
+        let list = list(1..5);
+        let mut planner = DialPlanner::new(node(1));
+        let open = connected_to(&[2]);
+        let is_3_due =
+            |planner: &mut DialPlanner, now| due_names(&planner.plan(now, &list, &open)).contains("validator-3");
+
+        let plan = planner.plan(SECOND, &list, &open);
+        assert_eq!((plan.connected, plan.has_enough_connections), (1, false));
+        assert_eq!(Vec::from_iter(due_names(&plan)), ["validator-3", "validator-4"]);
+
+        record_dial(&mut planner, SECOND, &list, 3, 3);
+        let plan = planner.plan(2 * SECOND, &list, &open);
+        assert_eq!(Vec::from_iter(due_names(&plan)), ["validator-4"]);
+
         let mut now = SECOND;
-        for least in [3, 6, 12, 20, 20] {
-            let due = |planner: &mut DialPlanner, now| names(&planner.plan(now, &list, &two)).contains("validator-3");
-            assert!(!due(&mut planner, now + Duration::from_secs(least) - SECOND / 2));
-            now += Duration::from_secs(least).mul_f64(1.5);
-            assert!(due(&mut planner, now), "{least}");
-            dials(&mut planner, now, &list, 3, 3);
+        for backoff in [3, 6, 12, 20, 20].map(Duration::from_secs) {
+            assert!(!is_3_due(&mut planner, now + backoff - SECOND / 2), "{backoff:?}");
+            now += backoff.mul_f64(1.5); // Jitter adds up to half.
+            assert!(is_3_due(&mut planner, now), "{backoff:?}");
+            record_dial(&mut planner, now, &list, 3, 3);
         }
-        // One that connected and left is dialled at once.
-        assert!(planner.plan(now, &list, &open(&[2, 3, 4])).has_enough_connections);
-        assert!(names(&planner.plan(now, &list, &two)).contains("validator-3"));
+
+        // A connection resets the backoff, so a member that disconnects again is dialled at once.
+        let all_open = connected_to(&[2, 3, 4]);
+        assert!(planner.plan(now, &list, &all_open).has_enough_connections);
+        assert!(is_3_due(&mut planner, now));
     }
 
     #[test]
-    fn a_peer_is_connected_at_its_listed_or_its_dialled_address() {
-        let (mut planner, list) = (DialPlanner::new(node(1)), list(1..3));
-        dials(&mut planner, SECOND, &list, 2, 9);
-        for (at, is_connected) in [(2, true), (9, true), (8, false)] {
-            assert_eq!(
-                planner.plan(SECOND, &list, &open(&[at])).has_enough_connections,
-                is_connected,
-                "{at}"
-            );
+    fn member_counts_as_connected_at_its_listed_or_dialled_address() {
+        let list = list(1..3);
+        let mut planner = DialPlanner::new(node(1));
+        record_dial(&mut planner, SECOND, &list, 2, 9);
+
+        for (case, index, is_connected) in [("listed", 2, true), ("dialled", 9, true), ("other", 8, false)] {
+            let plan = planner.plan(SECOND, &list, &connected_to(&[index]));
+            assert_eq!(plan.has_enough_connections, is_connected, "{case} address");
         }
     }
 
     #[test]
-    fn an_address_that_somebody_else_has_now_counts_for_its_new_owner() {
-        let (mut planner, before) = (DialPlanner::new(node(1)), list(1..3));
-        dials(&mut planner, SECOND, &before, 2, 3);
-        let after = list(1..4);
-        let round = planner.plan(2 * SECOND, &after, &open(&[3]));
-        assert_eq!((round.connected, round.has_enough_connections), (1, false));
+    fn reused_address_counts_only_for_its_new_owner() {
+        let mut planner = DialPlanner::new(node(1));
+        // Member 2 is dialled at the address that the next list gives to member 3.
+        record_dial(&mut planner, SECOND, &list(1..3), 2, 3);
+        let next_list = list(1..4);
+
+        let plan = planner.plan(2 * SECOND, &next_list, &connected_to(&[3]));
+
+        assert_eq!((plan.connected, plan.has_enough_connections), (1, false));
     }
 
     #[test]
-    fn a_connection_that_is_being_opened_is_none_yet() {
-        let (mut planner, list) = (DialPlanner::new(node(1)), list(1..3));
+    fn pending_connection_is_neither_counted_nor_dialled_again() {
+        let list = list(1..3);
+        let mut planner = DialPlanner::new(node(1));
         let pending = OpenConnections {
             pending: BTreeSet::from([address(2)]),
             ..OpenConnections::default()
         };
-        let round = planner.plan(SECOND, &list, &pending);
-        assert_eq!(
-            (round.connected, round.has_enough_connections, round.due.len()),
-            (0, false, 0)
-        );
+
+        let plan = planner.plan(SECOND, &list, &pending);
+
+        assert_eq!((plan.connected, plan.has_enough_connections), (0, false));
+        assert_eq!(plan.due.len(), 0);
     }
 
     #[test]
-    fn a_large_group_is_connected_without_a_connection_between_each_two() {
+    fn large_group_spreads_dials_and_stops_at_target_connections() {
         let list = list(0..200);
-        let mut first = BTreeSet::new();
+        let mut dialled_first = BTreeSet::new();
+
         for index in 0..200 {
             let mut planner = DialPlanner::new(node(index));
-            let round = planner.plan(SECOND, &list, &OpenConnections::default());
-            assert_eq!(round.due.len(), MAX_DIALS_PER_ROUND);
-            first.extend(names(&round));
+            let plan = planner.plan(SECOND, &list, &OpenConnections::default());
+            assert_eq!(plan.due.len(), MAX_DIALS_PER_ROUND);
+            dialled_first.extend(due_names(&plan));
+
             let others = (0..200).filter(|other| *other != index).take(TARGET_CONNECTIONS);
-            let enough = open(&others.collect::<Vec<_>>());
+            let enough = connected_to(&others.collect::<Vec<_>>());
             assert_eq!(planner.plan(SECOND, &list, &enough).due, Vec::<&PeerRecord>::new());
         }
-        assert!(first.len() > 150, "{}", first.len());
+
+        assert!(dialled_first.len() > 150, "{}", dialled_first.len());
     }
 
     #[test]
-    fn connections_are_read_from_an_answer_of_stellar_core() {
+    fn open_connections_are_parsed_from_the_peers_response() {
         let peer = |address: &str| json!({ "address": address, "id": "GDDUM", "elapsed": 30 });
-        let answer = json!({
+        let response = json!({
             "authenticated_peers": { "inbound": [peer("10.0.0.2:11625")], "outbound": [peer("10.0.0.3:11625")] },
             "pending_peers": { "inbound": null, "outbound": ["10.0.0.4:11625"] },
         });
-        let read = OpenConnections::from_response(&answer);
-        assert_eq!(read.established, open(&[2, 3]).established);
-        assert_eq!(read.pending, BTreeSet::from([address(4)]));
-        assert!(read.contains(&address(2)) && read.contains(&address(4)) && !read.contains(&address(5)));
-        for other in [json!(null), json!("Missing"), json!({ "authenticated_peers": [] })] {
-            assert_eq!(OpenConnections::from_response(&other), OpenConnections::default());
+
+        let open = OpenConnections::from_response(&response);
+
+        assert_eq!(open.established, connected_to(&[2, 3]).established);
+        assert_eq!(open.pending, BTreeSet::from([address(4)]));
+        assert!(open.contains(&address(2)) && open.contains(&address(4)) && !open.contains(&address(5)));
+        for invalid in [json!(null), json!("Missing"), json!({ "authenticated_peers": [] })] {
+            let open = OpenConnections::from_response(&invalid);
+            assert_eq!(open, OpenConnections::default(), "{invalid}");
         }
     }
 }

@@ -118,11 +118,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_unanswered_polls_of_a_process_that_voted_count() {
+    async fn timeouts_count_as_a_hang_only_after_the_process_has_voted() {
         use Core::*;
 
         // The polls are 100 seconds apart.
-        for (polls, expected) in [
+        for (polls, hung_seconds) in [
             (&[Votes, TimesOut, TimesOut, TimesOut, TimesOut][..], Some(300)),
             (&[Votes, LacksQuorum, TimesOut, TimesOut], Some(100)),
             (&[CatchesUp, Votes, TimesOut, TimesOut], Some(100)),
@@ -146,7 +146,7 @@ mod tests {
                 sender.send_replace(poll(core));
                 assert_eq!((&mut monitoring).now_or_never(), None);
             }
-            assert_eq!(diagnostics.borrow().hung_seconds, expected, "{polls:?}");
+            assert_eq!(diagnostics.borrow().hung_seconds, hung_seconds, "{polls:?}");
         }
     }
 

@@ -139,11 +139,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::pod::health::fixtures::recorded_info;
 
-    /// A process that accepts peers, after a recorded answer with these changes.
+    const COMMAND_PORT_OPEN: bool = false;
+    const COMMAND_PORT_CLOSED: bool = true;
+
+    /// Returns a process with an open peer port, which has seen a recorded `/info` with these changes.
     fn process(changes: &Value) -> Process {
-        let recorded = include_str!("../../../tests/data/stellar-27/core-info-protocol27.json");
-        let mut info = serde_json::from_str::<Value>(recorded).unwrap()["info"].take();
+        let mut info = recorded_info("core-info-protocol27.json");
         json_patch::merge(&mut info, changes);
         let mut process = Process::default();
         process.update(&info);
@@ -153,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_is_told_from_a_validator_once_it_has_heard_of_a_ledger() {
+    fn validator_is_distinguished_from_watcher_after_first_ballot() {
         for (qset, expected) in [
             (json!({}), Some(true)),
             (json!({ "validated": false }), Some(true)),
@@ -166,29 +169,32 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_quorum_is_in_sync_without_a_peer() {
-        for (peers, agree, missing, closes_ledgers, expected) in [
-            (3, 4, 0, true, State::InSync),
-            (3, 4, 0, false, State::Behind),
-            (0, 4, 0, true, State::Behind),
-            (0, 1, 3, true, State::Behind),
-            (0, 1, 0, true, State::InSync),
+    fn in_sync_needs_closing_ledgers_and_a_peer_unless_sole_validator() {
+        for (case, peers, agree, missing, closes_ledgers, expected) in [
+            ("healthy", 3, 4, 0, true, State::InSync),
+            ("no ledger closes", 3, 4, 0, false, State::Behind),
+            ("no peer", 0, 4, 0, true, State::Behind),
+            ("no peer, others missing", 0, 1, 3, true, State::Behind),
+            ("no peer, sole validator", 0, 1, 0, true, State::InSync),
         ] {
             let qset = json!({ "agree": agree, "missing": missing });
             let process = process(&json!({ "peers": { "authenticated_count": peers }, "quorum": { "qset": qset } }));
-            assert_eq!(process.state(false, closes_ledgers), expected, "{peers} {qset}");
+            assert_eq!(process.state(COMMAND_PORT_OPEN, closes_ledgers), expected, "{case}");
         }
     }
 
     #[test]
-    fn a_port_counts_as_closed_only_while_the_other_is_open() {
+    fn port_is_reported_closed_only_while_the_other_port_is_open() {
         let mut process = process(&json!({}));
         process.accepts_peers = false;
-        assert_eq!(process.state(false, true), State::PeerPortClosed);
+        assert_eq!(process.state(COMMAND_PORT_OPEN, true), State::PeerPortClosed);
+
+        // After a restart, the identity is unknown.
         process.update(&json!({ "startedOn": "later" }));
-        assert_eq!(process.state(true, false), State::Starting);
+        assert_eq!(process.state(COMMAND_PORT_CLOSED, false), State::Starting);
+
         process.accepts_peers = true;
-        assert_eq!(process.state(false, false), State::Starting);
-        assert_eq!(process.state(true, false), State::CommandPortClosed);
+        assert_eq!(process.state(COMMAND_PORT_OPEN, false), State::Starting);
+        assert_eq!(process.state(COMMAND_PORT_CLOSED, false), State::CommandPortClosed);
     }
 }

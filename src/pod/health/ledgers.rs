@@ -103,53 +103,68 @@ mod tests {
     use futures::FutureExt as _;
     use serde_json::json;
 
-    use super::super::stellar_core::tests::{ok, stand_in};
     use super::*;
+    use crate::pod::health::fixtures::{http_ok, mock_core, recorded_info};
 
     fn info(number: u32) -> Value {
         json!({ "ledger": { "num": number, "hash": format!("{number:016x}"), "version": 27 } })
     }
 
-    async fn core_at_slot_70() -> StellarCore {
-        StellarCore::new(stand_in(Mutex::new(ok(r#"{"qset":{"ledger":70}}"#)).into()).await)
+    /// Returns a stellar-core whose `/quorum` shows the network at ledger 70.
+    async fn core_with_network_at_70() -> StellarCore {
+        StellarCore::new(mock_core(Mutex::new(http_ok(r#"{"qset":{"ledger":70}}"#)).into()).await)
     }
 
     #[tokio::test]
-    async fn it_reports_a_slot_beyond_a_gap_from_the_first_one_on() {
-        let (ledgers, core) = (LedgerReporter::default(), core_at_slot_70().await);
-        for (state, slot, heard) in [
-            ("Synced!", Some(35), None),
-            ("Synced!", Some(37), None),
-            ("Catching up", Some(69), Some(69)),
-            ("Catching up", None, Some(70)),
-            ("Synced!", None, None),
+    async fn network_ledger_is_reported_only_when_more_than_one_ahead() {
+        let core = core_with_network_at_70().await;
+        let reporter = LedgerReporter::default();
+
+        for (case, state, network_ledger_in_info, expected) in [
+            ("one behind", "Synced!", Some(35), None),
+            ("one ahead", "Synced!", Some(37), None),
+            ("far ahead", "Catching up", Some(69), Some(69)),
+            ("missing, so read from /quorum", "Catching up", None, Some(70)),
+            ("missing while synced", "Synced!", None, None),
         ] {
             let mut info = info(36);
-            (info["state"], info["quorum"]) = (json!(state), json!({ "qset": { "ledger": slot } }));
-            ledgers.record(&core, &info).await;
-            assert_eq!(ledgers.report(&info, None, "").unwrap().network_ledger, heard, "{info}");
+            info["state"] = json!(state);
+            info["quorum"] = json!({ "qset": { "ledger": network_ledger_in_info } });
+
+            reporter.record(&core, &info).await;
+
+            let report = reporter.report(&info, None, "").unwrap();
+            assert_eq!(report.network_ledger, expected, "{case}");
         }
     }
 
     #[tokio::test]
-    async fn it_reports_the_last_ledger_and_those_that_it_saw() {
-        let core = core_at_slot_70().await;
-        let (ledgers, (sender, latest)) = (LedgerReporter::default(), watch::channel(LatestPoll::default()));
-        let mut following = Box::pin(ledgers.monitor(&core, latest));
+    async fn report_has_last_ledger_and_requested_ledgers_seen_earlier() {
+        let core = core_with_network_at_70().await;
+        let reporter = LedgerReporter::default();
+        let (sender, latest) = watch::channel(LatestPoll::default());
+        let mut monitoring = Box::pin(reporter.monitor(&core, latest));
+
         for number in [5, 6] {
             sender.send_modify(|latest| latest.info = Some(info(number).into()));
-            assert_eq!((&mut following).now_or_never(), None);
+            assert_eq!((&mut monitoring).now_or_never(), None);
         }
+
         assert_eq!(
-            to_text(&ledgers.report(&info(6), None, "at=4,5").unwrap()),
+            to_text(&reporter.report(&info(6), None, "at=4,5").unwrap()),
             r#"{"ledger":"6:0000000000000006","protocol":27,"earlier":["5:0000000000000005"]}"#
         );
-        assert_eq!(
-            ledgers.respond(None, None, "").status(),
-            StatusCode::SERVICE_UNAVAILABLE
-        );
-        let recorded = super::super::arming::tests::info("core-info-armed.json");
-        let UpgradeReport { supported, armed, .. } = ledgers.report(&recorded, None, "").unwrap().upgrades;
+        let without_info = reporter.respond(None, None, "");
+        assert_eq!(without_info.status(), StatusCode::SERVICE_UNAVAILABLE);
+    }
+
+    #[test]
+    fn report_has_supported_protocol_and_armed_upgrades() {
+        let info = recorded_info("core-info-armed.json");
+
+        let report = LedgerReporter::default().report(&info, None, "").unwrap();
+
+        let UpgradeReport { supported, armed, .. } = report.upgrades;
         assert_eq!(supported, Some(27));
         assert!(armed.unwrap().ends_with("protocolversion=27, basereserve=5000000"));
     }

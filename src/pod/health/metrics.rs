@@ -267,36 +267,34 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::pod::health::voting::tests::info;
+    use crate::pod::health::fixtures::info_body;
 
-    const CONNECTIONS: Connections = Connections {
-        delivered: None,
-        listed: 4,
-        connected: 3,
-        dialled: 1,
-    };
-
-    fn damaged() -> Option<Name> {
-        "bucket/a.gz".to_owned().try_into().ok()
-    }
-
-    fn answer() -> Value {
-        let mut answer: Value = serde_json::from_str(&info("Synced!", 8, 1, 3)).unwrap();
-        answer["info"]["history"] = serde_json::json!({
+    /// Renders every metric, for a synced validator at ledger 8 with a damaged backup file.
+    fn render_all() -> String {
+        let mut response: Value = serde_json::from_str(&info_body("Synced!", 8, 1, 3)).unwrap();
+        let mut info = response["info"].take();
+        info["history"] = serde_json::json!({
             "history.publish.success": { "type": "meter", "count": 2 },
             "history.publish.failure": { "type": "meter", "count": 0 },
         });
-        answer["info"]["status"] = serde_json::json!(["Publishing 3 queued checkpoints [63-191]: Awaiting 0/0"]);
-        answer
+        info["status"] = serde_json::json!(["Publishing 3 queued checkpoints [63-191]: Awaiting 0/0"]);
+        let connections = Connections {
+            delivered: None,
+            listed: 4,
+            connected: 3,
+            dialled: 1,
+        };
+        let damaged_file = "bucket/a.gz".to_owned().try_into().ok();
+        render(Some(&info), true, connections, damaged_file, Format::Prometheus)
     }
 
     #[test]
-    fn an_answer_becomes_the_metrics_of_the_exporter() {
-        let answer = answer();
-        let text = render(Some(&answer["info"]), true, CONNECTIONS, damaged(), Format::Prometheus);
+    fn info_is_rendered_with_the_names_and_labels_of_sdfs_exporter() {
+        let text = render_all();
+
         let labels =
             r#"{ver_major="26",ver_minor="1",ver_patch="0",build="v26.1.0-private",network="Private core rig ; 2026"}"#;
-        for line in [
+        for expected in [
             &format!("stellar_core_ledger_num{labels} 8"),
             &format!("stellar_core_quorum_fail_at{labels} 2"),
             &format!("stellar_core_quorum_transitive_intersection{labels} 1"),
@@ -308,27 +306,35 @@ mod tests {
             r#"stellar_health_backup_damaged{file="bucket/a.gz"} 1"#,
             "stellar_health_group_peers_connected 3",
         ] {
-            assert!(text.lines().any(|one| one == line), "{line} is not in\n{text}");
+            assert!(
+                text.lines().any(|line| line == expected),
+                "{expected} is not in\n{text}"
+            );
         }
-        let documented = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md")).unwrap();
-        let rows = documented
-            .lines()
-            .filter(|line| line.starts_with("| `stellar_core_") || line.starts_with("| `stellar_health_"));
-        let rows: BTreeSet<String> = rows.map(str::to_owned).collect();
-        let helps = text
-            .lines()
-            .filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '));
-        let expected: BTreeSet<String> = helps
-            .map(|(name, help)| format!("| `{name}` | {} |", help.trim_end_matches('.')))
-            .collect();
-        assert_eq!(rows, expected);
     }
 
     #[test]
-    fn alerts_and_dashboard_name_only_what_is_exported() {
-        let answer = answer();
-        let text = render(Some(&answer["info"]), true, CONNECTIONS, damaged(), Format::Prometheus);
+    fn docs_list_exactly_the_exported_metrics() {
+        let exported: BTreeSet<String> = render_all()
+            .lines()
+            .filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '))
+            .map(|(name, help)| format!("| `{name}` | {} |", help.trim_end_matches('.')))
+            .collect();
+
+        let docs = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md")).unwrap();
+        let documented: BTreeSet<String> = docs
+            .lines()
+            .filter(|line| line.starts_with("| `stellar_core_") || line.starts_with("| `stellar_health_"))
+            .map(str::to_owned)
+            .collect();
+        assert_eq!(documented, exported);
+    }
+
+    #[test]
+    fn alerts_and_dashboard_use_only_exported_metrics() {
+        let text = render_all();
         let samples: BTreeSet<&str> = text.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
+
         for content in [
             include_str!("../../../manifests/monitoring/rules.yaml"),
             include_str!("../../../manifests/monitoring/dashboard.json"),
@@ -343,17 +349,21 @@ mod tests {
     }
 
     #[test]
-    fn without_an_answer_only_its_own_metrics_are_known() {
+    fn only_sidecar_metrics_are_rendered_without_info() {
         let text = render(None, false, Connections::default(), None, Format::OpenMetrics);
-        assert!(
-            text.contains("stellar_health_voting 0\n") && !text.contains("stellar_core_"),
-            "{text}"
-        );
-        let odd = serde_json::json!({ "build": "stellar-core 11.1 (324c)", "ledger": { "num": "8" } });
-        let labels: Vec<String> = labels(&odd).into_iter().map(|(_, value)| value).collect();
-        assert_eq!(labels, ["11", "1", "unknown", "stellar-core_11.1_324c", "unknown"]);
-        assert!(
-            !super::render(Some(&odd), false, Connections::default(), None, Format::OpenMetrics).contains("ledger_num")
-        );
+
+        assert!(text.contains("stellar_health_voting 0\n"), "{text}");
+        assert!(!text.contains("stellar_core_"), "{text}");
+    }
+
+    #[test]
+    fn malformed_info_gives_unknown_labels_and_omits_gauges() {
+        let info = serde_json::json!({ "build": "stellar-core 11.1 (324c)", "ledger": { "num": "8" } });
+
+        let values: Vec<String> = labels(&info).into_iter().map(|(_, value)| value).collect();
+        let text = render(Some(&info), false, Connections::default(), None, Format::OpenMetrics);
+
+        assert_eq!(values, ["11", "1", "unknown", "stellar-core_11.1_324c", "unknown"]);
+        assert!(!text.contains("ledger_num"), "{text}");
     }
 }

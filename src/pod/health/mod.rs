@@ -22,6 +22,8 @@ mod backup;
 mod connect;
 mod dialling;
 mod endpoints;
+#[cfg(test)]
+mod fixtures;
 mod hang;
 mod identity_report;
 mod ledgers;
@@ -226,29 +228,35 @@ fn json_response(body: String) -> Response {
 mod tests {
     use std::sync::Mutex;
 
-    use super::stellar_core::tests::{ok, stand_in};
-    use super::voting::tests::info;
+    use super::fixtures::{http_ok, info_body, mock_core};
     use super::*;
     use crate::core_config::pod_paths::VOTING_PATH;
     use crate::metrics::Format;
     use crate::pod_messages::diagnostics;
 
     #[tokio::test]
-    async fn the_peer_port_is_open_while_stellar_core_listens() {
+    async fn peer_port_is_open_only_while_something_listens() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         assert!(PeerPort::new(port).is_open().await);
+
         drop(listener);
         assert!(!PeerPort::new(port).is_open().await);
     }
 
     #[test]
-    fn all_requests_between_two_polls_share_one_parse_and_one_rendering() {
-        let latest = LatestPoll::new(Verdict::NotVoting(String::new()), Some(&info("Synced!", 100, 1, 2)));
-        assert!(Arc::ptr_eq(&latest.info().unwrap(), &latest.info().unwrap()));
-        let ask = |format| latest.metrics(format, &Value::Null, Connections::default(), None, Duration::ZERO);
+    fn parsed_info_and_rendered_metrics_are_cached_between_polls() {
+        let latest = LatestPoll::new(
+            Verdict::NotVoting(String::new()),
+            Some(&info_body("Synced!", 100, 1, 2)),
+        );
+        let render = |format| latest.metrics(format, &Value::Null, Connections::default(), None, Duration::ZERO);
         let formats = [Format::OpenMetrics, Format::Prometheus];
-        let (first, second) = (formats.map(ask), formats.map(ask));
+
+        assert!(Arc::ptr_eq(&latest.info().unwrap(), &latest.info().unwrap()));
+
+        let first = formats.map(render);
+        let second = formats.map(render);
         assert_eq!(
             first.each_ref().map(|text| text.as_ptr()),
             second.each_ref().map(|text| text.as_ptr())
@@ -257,52 +265,53 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_probe_hears_what_stellar_core_says() {
+    async fn sidecar_endpoints_follow_the_state_of_stellar_core() {
+        const TIMEOUT: Duration = Duration::from_secs(20);
         #[derive(Debug, clap::Parser)]
-        struct Line {
+        struct CommandLine {
             #[command(flatten)]
             health: Health,
         }
-        let answer = Arc::new(Mutex::new(ok(r#"{"error":"booting"}"#)));
-        let url = stand_in(Arc::clone(&answer)).await.to_string();
+
+        let core_response = Arc::new(Mutex::new(http_ok(r#"{"error":"booting"}"#)));
+        let core_url = mock_core(Arc::clone(&core_response)).await.to_string();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
-        let sidecar = StellarCore::new(
-            format!("http://{}/alive", listener.local_addr().unwrap())
-                .parse()
-                .unwrap(),
-        );
-        let line = <Line as clap::Parser>::parse_from(["health", "--info-url", &url, "--data-dir", "."]);
-        let running = tokio::spawn(line.health.serve(listener));
-        let ask = async |path: &str| sidecar.command(path).await.map_err(|error| error.to_string());
-        let until = async |wanted: &str| {
-            while !ask(VOTING_PATH).await.is_err_and(|heard| heard.contains(wanted)) {
+        let sidecar_url = format!("http://{}/alive", listener.local_addr().unwrap());
+        let args = <CommandLine as clap::Parser>::parse_from(["health", "--info-url", &core_url, "--data-dir", "."]);
+        let sidecar = tokio::spawn(args.health.serve(listener));
+
+        // `StellarCore` serves as a plain HTTP client here.
+        let client = StellarCore::new(sidecar_url.parse().unwrap());
+        let get = async |path: &str| client.command(path).await.map_err(|error| error.to_string());
+        let wait_until_not_voting = async || {
+            while !get(VOTING_PATH).await.is_err_and(|error| error.contains("503")) {
                 tokio::task::yield_now().await;
             }
         };
-        let wait = Duration::from_secs(20);
-        tokio::time::timeout(wait, until("503")).await.unwrap();
-        *answer.lock().unwrap() = ok(&info("Synced!", 100, 1, 2));
-        assert_eq!(ask("/alive").await, Ok("alive\n".to_owned()));
-        // The ledger grows only after the first one was seen.
-        let seen = async {
+        tokio::time::timeout(TIMEOUT, wait_until_not_voting()).await.unwrap();
+
+        *core_response.lock().unwrap() = http_ok(&info_body("Synced!", 100, 1, 2));
+        assert_eq!(get("/alive").await, Ok("alive\n".to_owned()));
+
+        // The sidecar reports voting only after it has seen the ledger advance.
+        let close_ledgers_until_voting = async {
             for ledger in 101.. {
-                *answer.lock().unwrap() = ok(&info("Synced!", ledger, 1, 2));
-                if ask(VOTING_PATH).await.is_ok() {
+                *core_response.lock().unwrap() = http_ok(&info_body("Synced!", ledger, 1, 2));
+                if get(VOTING_PATH).await.is_ok() {
                     return;
                 }
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(wait, seen).await.unwrap();
-        assert!(ask("/metrics").await.unwrap().contains("stellar_health_voting 1"));
-        *answer.lock().unwrap() = ok("garbage");
-        tokio::time::timeout(wait, until("503")).await.unwrap();
-        let checkup: Diagnostics = crate::pod_messages::from_text(&ask(diagnostics::PATH).await.unwrap()).unwrap();
-        assert!(
-            checkup.bytes.is_some() && checkup.protocols.is_some(),
-            "it outlasts stellar-core: {checkup:?}"
-        );
-        running.abort();
+        tokio::time::timeout(TIMEOUT, close_ledgers_until_voting).await.unwrap();
+        assert!(get("/metrics").await.unwrap().contains("stellar_health_voting 1"));
+
+        // When stellar-core fails, voting ends but the diagnostics remain.
+        *core_response.lock().unwrap() = http_ok("garbage");
+        tokio::time::timeout(TIMEOUT, wait_until_not_voting()).await.unwrap();
+        let report: Diagnostics = crate::pod_messages::from_text(&get(diagnostics::PATH).await.unwrap()).unwrap();
+        assert!(report.bytes.is_some() && report.protocols.is_some(), "{report:?}");
+        sidecar.abort();
     }
 }

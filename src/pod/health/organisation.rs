@@ -184,37 +184,36 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::util::recorded::recorded;
+    use crate::pod::health::fixtures::recorded_json;
 
-    /// The own key of the recordings is the third of this organisation.
+    /// The other two members of the recorded validator's organisation.
     const FIRST: &str = "GAO2QB66E5POWQYFANGDCTSUZL6DX5JENLH6F7VDWK6PI63DFFF365ZD";
     const SECOND: &str = "GAZYZ4O3X633MXHR44TPEFZKYOKJZKLJBPM37IMAQORJFK65NMOVTGEW";
 
-    /// The answers of a stellar-core about itself, and about any other validator.
-    type Answers = Arc<Mutex<(Value, Value)>>;
+    /// The `/quorum` responses of the mock stellar-core: about itself, and about any other validator.
+    type Responses = Arc<Mutex<(Value, Value)>>;
 
-    fn quorum(name: &str) -> Value {
-        serde_json::from_str(&recorded(name)).unwrap()
-    }
-
-    async fn organisation(answers: Answers, requests: Arc<AtomicUsize>) -> OrganisationReporter {
+    /// Starts a mock stellar-core that counts its `requests`, and returns a reporter that queries it.
+    async fn start_reporter(responses: Responses, requests: Arc<AtomicUsize>) -> OrganisationReporter {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/info", listener.local_addr().unwrap());
-        let answer = move |uri: Uri| {
+        let respond = move |uri: Uri| {
             requests.fetch_add(1, Ordering::Relaxed);
-            let (own, other) = answers.lock().unwrap().clone();
+            let (local, other) = responses.lock().unwrap().clone();
             let is_other = uri.query().unwrap().contains("node=");
-            std::future::ready(if is_other { other } else { own }.to_string())
+            std::future::ready(if is_other { other } else { local }.to_string())
         };
-        tokio::spawn(async move { axum::serve(listener, Router::new().route("/quorum", get(answer))).await });
+        tokio::spawn(async move { axum::serve(listener, Router::new().route("/quorum", get(respond))).await });
         let members = [FIRST, SECOND].map(str::to_owned).into();
         OrganisationReporter::new(StellarCore::new(url.parse().unwrap()), members)
     }
 
     #[tokio::test]
-    async fn it_tells_who_takes_part_and_counts_the_same_members() {
+    async fn member_is_present_only_if_it_votes_and_lists_the_same_members() {
         use Presence::{Missing, OtherMembers, Present};
-        let (all, one_missing) = (quorum("core-quorum-all.json"), quorum("core-quorum-one-missing.json"));
+
+        let all = recorded_json("core-quorum-all.json");
+        let one_missing = recorded_json("core-quorum-one-missing.json");
         let mut delayed = one_missing.clone();
         delayed["qset"]["delayed"] = delayed["qset"]["missing"].take();
         let mut disagrees = one_missing.clone();
@@ -222,40 +221,52 @@ mod tests {
         let mut new_key = all.clone();
         new_key["qset"]["value"]["v"][0]["v"][2] = json!("GNEW");
         let no_ballot = json!({ "qset": { "phase": "expired" } });
-        let answers = Answers::default();
-        let organisation = organisation(Arc::clone(&answers), Arc::default()).await;
-        let (mut state, start) = (State::default(), Instant::now());
-        for (second, own, other, expected) in [
-            (0, &all, &no_ballot, [OtherMembers, OtherMembers]),
-            (0, &all, &all, [Present, Present]),
-            (9, &all, &no_ballot, [Present, Present]),
-            (10, &all, &no_ballot, [OtherMembers, OtherMembers]),
-            (11, &delayed, &all, [Present, Present]),
-            (12, &one_missing, &all, [Present, Missing]),
-            (13, &all, &no_ballot, [Present, OtherMembers]),
-            (14, &disagrees, &all, [Present, Missing]),
-            (15, &all, &new_key, [OtherMembers, OtherMembers]),
+
+        let responses = Responses::default();
+        let reporter = start_reporter(Arc::clone(&responses), Arc::default()).await;
+        let mut state = State::default();
+        let start = Instant::now();
+
+        for (step, second, local, other, expected) in [
+            ("quorum sets unknown", 0, &all, &no_ballot, [OtherMembers; 2]),
+            ("quorum sets match", 0, &all, &all, [Present; 2]),
+            ("match is remembered", 9, &all, &no_ballot, [Present; 2]),
+            ("match is forgotten", 10, &all, &no_ballot, [OtherMembers; 2]),
+            ("SECOND is delayed", 11, &delayed, &all, [Present; 2]),
+            ("SECOND is missing", 12, &one_missing, &all, [Present, Missing]),
+            ("SECOND returns", 13, &all, &no_ballot, [Present, OtherMembers]),
+            ("SECOND disagrees", 14, &disagrees, &all, [Present, Missing]),
+            ("others list a new key", 15, &all, &new_key, [OtherMembers; 2]),
         ] {
-            *answers.lock().unwrap() = (own.clone(), other.clone());
+            *responses.lock().unwrap() = (local.clone(), other.clone());
             let now = start + Duration::from_secs(second);
-            let report = organisation.fetch_report(&mut state, now).await.unwrap();
-            assert_eq!([FIRST, SECOND].map(|key| report.colleagues[key]), expected, "{second}");
-            assert_eq!(json!(report.ledger), own["qset"]["ledger"]);
+
+            let report = reporter.fetch_report(&mut state, now).await.unwrap();
+
+            assert_eq!([FIRST, SECOND].map(|key| report.colleagues[key]), expected, "{step}");
+            assert_eq!(json!(report.ledger), local["qset"]["ledger"], "{step}");
             let missed = (second >= 12).then(|| json!({ SECOND: one_missing["qset"]["ledger"] }));
-            assert_eq!(json!(report.missed), missed.unwrap_or(json!({})), "{second}");
+            assert_eq!(json!(report.missed), missed.unwrap_or(json!({})), "{step}");
         }
-        *answers.lock().unwrap() = (json!({ "exception": "booting" }), all);
-        assert_eq!(organisation.fetch_report(&mut state, start).await, None);
+
+        *responses.lock().unwrap() = (json!({ "exception": "booting" }), all);
+        assert_eq!(reporter.fetch_report(&mut state, start).await, None);
     }
 
     #[tokio::test]
-    async fn many_clients_cost_stellar_core_one_round_in_each_period() {
-        let (all, requests) = (quorum("core-quorum-all.json"), Arc::new(AtomicUsize::new(0)));
-        let organisation = organisation(Arc::new(Mutex::new((all.clone(), all))), Arc::clone(&requests)).await;
-        assert_eq!(organisation.report(None).await, Some(MaintenanceReport::default()));
+    async fn concurrent_reports_query_stellar_core_once_per_cache_period() {
+        let all = recorded_json("core-quorum-all.json");
+        let requests = Arc::new(AtomicUsize::new(0));
+        let reporter = start_reporter(Arc::new(Mutex::new((all.clone(), all))), Arc::clone(&requests)).await;
+
+        // A validator that is not voting queries nothing.
+        assert_eq!(reporter.report(None).await, Some(MaintenanceReport::default()));
         assert_eq!(requests.load(Ordering::Relaxed), 0);
+
         let start = Instant::now();
-        futures::future::join_all((0..200).map(|_| organisation.report(Some(3)))).await;
+        futures::future::join_all((0..200).map(|_| reporter.report(Some(3)))).await;
+
+        // A report takes one request for each of the three members.
         let periods = 1 + start.elapsed().div_duration_f64(CACHE_TTL) as usize;
         assert!((3..=3 * periods).contains(&requests.load(Ordering::Relaxed)));
     }

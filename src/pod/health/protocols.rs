@@ -136,58 +136,57 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::util::recorded::recorded;
-
-    fn response(name: &str) -> Value {
-        serde_json::from_str(&recorded(name)).unwrap()
-    }
+    use crate::pod::health::fixtures::{recorded_info, recorded_json};
 
     #[test]
-    fn peers_count_from_the_end_of_its_attempts_until_its_ledger_moves() {
-        let info = |name: &str| response(&format!("core-info-{name}.json"))["info"].take();
-        let (stuck, tries) = (info("too-old-given-up"), info("too-old-catching-up"));
-        let (restarted, publishes) = (info("too-old-restarted"), info("too-old-publishing"));
-        let mut moved = stuck.clone();
-        moved["ledger"]["num"] = json!(11);
-        let mut joins = moved.clone();
-        joins["state"] = json!("Joining SCP");
-        let (mut stall, begin) = (Stall::default(), Instant::now());
-        for (second, info, asks, peers) in [
-            (0, &restarted, false, None),
-            (100, &restarted, false, None),
-            (101, &stuck, false, None),
-            (102, &tries, false, None),
-            (900, &tries, false, None),
-            (901, &stuck, false, None),
-            (915, &publishes, false, None),
-            (916, &stuck, true, Some(27)),
-            (917, &stuck, false, Some(27)),
-            (931, &stuck, true, Some(27)),
-            (932, &restarted, false, Some(27)),
-            (999, &moved, false, None),
-            (1298, &joins, false, None),
-            (1299, &joins, true, Some(27)),
+    fn peer_protocol_is_reported_from_a_stall_until_the_ledger_advances() {
+        let given_up = recorded_info("core-info-too-old-given-up.json");
+        let catching_up = recorded_info("core-info-too-old-catching-up.json");
+        let restarted = recorded_info("core-info-too-old-restarted.json");
+        let publishing = recorded_info("core-info-too-old-publishing.json");
+        let mut advanced = given_up.clone();
+        advanced["ledger"]["num"] = json!(11);
+        let mut joining = advanced.clone();
+        joining["state"] = json!("Joining SCP");
+        let mut stall = Stall::default();
+        let start = Instant::now();
+
+        for (step, second, info, should_poll, peers) in [
+            ("started", 0, &restarted, false, None),
+            ("still starting", 100, &restarted, false, None),
+            ("briefly idle", 101, &given_up, false, None),
+            ("catch-up begins", 102, &catching_up, false, None),
+            ("long catch-up", 900, &catching_up, false, None),
+            ("catch-up given up", 901, &given_up, false, None),
+            ("publishing is not progress", 915, &publishing, false, None),
+            ("idle for 15 s", 916, &given_up, true, Some(27)),
+            ("just polled", 917, &given_up, false, Some(27)),
+            ("idle for another 15 s", 931, &given_up, true, Some(27)),
+            ("restart keeps the result", 932, &restarted, false, Some(27)),
+            ("ledger advances", 999, &advanced, false, None),
+            ("stalled for 299 s, joining", 1298, &joining, false, None),
+            ("stalled for 300 s, joining", 1299, &joining, true, Some(27)),
         ] {
-            let is_time = stall.should_poll_peers(info, begin + Duration::from_secs(second));
-            if is_time {
-                stall.peer_protocol = majority_protocol(&response("core-peers-too-old.json"));
+            let polls = stall.should_poll_peers(info, start + Duration::from_secs(second));
+            if polls {
+                stall.peer_protocol = majority_protocol(&recorded_json("core-peers-too-old.json"));
             }
+
             let expected = Protocols {
                 supported: 26,
                 ledger: 26,
                 peers,
             };
-            assert_eq!(
-                (is_time, stall.protocols(info)),
-                (asks, Some(expected)),
-                "at {second} s"
-            );
+            assert_eq!(polls, should_poll, "{step}");
+            assert_eq!(stall.protocols(info), Some(expected), "{step}");
         }
     }
 
     #[test]
-    fn a_minority_of_peers_decides_nothing() {
-        let (old, new) = ("v26.1.0", "stellar-core 27.1.0 (1a2b3c)");
+    fn majority_protocol_is_the_newest_that_most_peers_support() {
+        let old = "v26.1.0";
+        let new = "stellar-core 27.1.0 (1a2b3c)";
+
         for (builds, expected) in [
             (&[][..], None),
             (&[new], Some(27)),

@@ -115,41 +115,43 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::pod::health::stellar_core::tests::{ok, stand_in};
+    use crate::pod::health::fixtures::{http_ok, mock_core};
 
     const ONE_MISSING: &str = include_str!("../../../tests/data/stellar-27/core-quorum-one-missing.json");
 
     #[test]
-    fn a_key_is_heard_if_it_agrees_or_is_delayed_and_the_own_one_only_if_it_validates() {
-        let real: Value = serde_json::from_str(ONE_MISSING).unwrap();
-        let (own, absent) = (&real["node"], &real["qset"]["missing"][0]);
-        for (change, expected) in [
+    fn key_is_missing_unless_it_agrees_is_delayed_or_validates_locally() {
+        let recorded: Value = serde_json::from_str(ONE_MISSING).unwrap();
+        let local = &recorded["node"];
+        let absent = &recorded["qset"]["missing"][0];
+
+        for (change, missing) in [
             (json!({}), json!([absent])),
             (json!({ "delayed": [absent] }), json!([])),
             (json!({ "disagree": [absent] }), json!([absent])),
-            (json!({ "delayed": [absent], "validated": null }), json!([own])),
-            (json!({ "delayed": [absent], "validated": false }), json!([own])),
+            (json!({ "delayed": [absent], "validated": null }), json!([local])),
+            (json!({ "delayed": [absent], "validated": false }), json!([local])),
         ] {
-            let mut answer = real.clone();
-            json_patch::merge(&mut answer["qset"], &change);
-            let report = serde_json::from_value::<Quorum>(answer).unwrap().into_report();
-            assert_eq!(
-                json!(report),
-                json!({ "set": real["qset"]["value"], "missing": expected }),
-                "{change}"
-            );
+            let mut response = recorded.clone();
+            json_patch::merge(&mut response["qset"], &change);
+
+            let report = serde_json::from_value::<Quorum>(response).unwrap().into_report();
+
+            let expected = json!({ "set": recorded["qset"]["value"], "missing": missing });
+            assert_eq!(json!(report), expected, "{change}");
         }
     }
 
     #[tokio::test]
-    async fn only_a_stellar_core_that_follows_the_ledger_and_names_its_set_has_a_report() {
-        for (answer, follows_ledger, status) in [
-            (ONE_MISSING, true, 200),
-            (ONE_MISSING, false, 503),
-            (r#"{"node":"G","qset":{}}"#, true, 503),
+    async fn report_is_unavailable_when_out_of_sync_or_without_quorum_set() {
+        for (case, body, is_in_sync, status) in [
+            ("in sync", ONE_MISSING, true, 200),
+            ("out of sync", ONE_MISSING, false, 503),
+            ("no quorum set", r#"{"node":"G","qset":{}}"#, true, 503),
         ] {
-            let core = StellarCore::new(stand_in(Arc::new(ok(answer).into())).await);
-            assert_eq!(QuorumReporter::new(core).respond(follows_ledger).await.status(), status);
+            let core = StellarCore::new(mock_core(Arc::new(http_ok(body).into())).await);
+            let response = QuorumReporter::new(core).respond(is_in_sync).await;
+            assert_eq!(response.status(), status, "{case}");
         }
     }
 }

@@ -153,17 +153,10 @@ async fn is_open(address: SocketAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::{TcpListener, TcpSocket};
+    use tokio::net::TcpListener;
 
     use super::*;
-
-    /// Returns a socket that reserves a port, and refuses connections until it listens.
-    fn closed_port() -> (TcpSocket, SocketAddr) {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = socket.local_addr().unwrap();
-        (socket, address)
-    }
+    use crate::pod::health::fixtures::closed_port;
 
     fn member(peer: SocketAddr, archive: SocketAddr, is_unconnected: bool) -> Member {
         let record = PeerRecord {

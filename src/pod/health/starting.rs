@@ -54,17 +54,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::pod::health::fixtures::recorded_info;
 
     #[test]
-    fn a_catch_up_is_told_with_its_failures_and_a_running_validator_is_not() {
-        let recorded = include_str!("../../../tests/data/stellar-27/core-info-too-old-catching-up.json");
-        let info = serde_json::from_str::<Value>(recorded).unwrap()["info"].take();
+    fn progress_is_reported_only_during_startup_steps_and_catch_up() {
+        let catching_up = recorded_info("core-info-too-old-catching-up.json");
         let failures = json!({ "history.get.failure": { "count": 7 } });
+
         for (step, expected) in [(None, Step::CatchUp), (Some(Step::Restore), Step::Restore)] {
-            let progress = startup_progress(step, &info, &failures).unwrap();
+            let progress = startup_progress(step, &catching_up, &failures).unwrap();
             assert_eq!((progress.step, progress.failed_downloads), (expected, 7));
             assert!(progress.note.contains("Catching up to ledger"), "{}", progress.note);
         }
+
         assert_eq!(startup_progress(None, &json!({ "state": "Synced!" }), &failures), None);
         assert_eq!(
             startup_progress(Some(Step::ForgetVote), &Value::Null, &Value::Null),

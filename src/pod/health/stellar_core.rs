@@ -98,72 +98,52 @@ pub(super) fn inbound_and_outbound(section: &Value) -> impl Iterator<Item = &Val
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use std::sync::{Arc, Mutex};
 
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
     use super::*;
+    use crate::pod::health::fixtures::{closed_port, http_ok, mock_core};
 
-    /// A stand-in for stellar-core: answers each connection with these bytes; `None` is silence.
-    pub(crate) async fn stand_in(answer: Arc<Mutex<Option<String>>>) -> Uri {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/info", listener.local_addr().unwrap());
-        tokio::spawn(async move {
-            let mut silent = Vec::new();
-            while let Ok((mut stream, _)) = listener.accept().await {
-                let answer = answer.lock().unwrap().clone();
-                match answer {
-                    None => silent.push(stream),
-                    Some(text) => {
-                        let mut request = [0; 1024];
-                        let _ = stream.read(&mut request).await;
-                        let _ = stream.write_all(text.as_bytes()).await;
-                    }
-                }
-            }
-        });
-        url.parse().unwrap()
-    }
+    #[tokio::test]
+    async fn info_failure_says_why_and_whether_core_may_only_be_busy() {
+        let response = Arc::new(Mutex::new(http_ok("{}")));
+        let core = StellarCore::new(mock_core(Arc::clone(&response)).await);
+        assert_eq!(core.info().await, Ok("{}".to_owned()));
 
-    pub(crate) fn ok(body: &str) -> Option<String> {
-        Some(format!(
-            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        ))
+        let too_long = http_ok(&"x".repeat(MAX_RESPONSE_BYTES + 1));
+        let streamed = format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(2 * MAX_RESPONSE_BYTES));
+        let not_found = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".to_owned();
+        let ssh_banner = "SSH-2.0\r\n\r\n".to_owned();
+        for (case, raw_response, reason, may_be_busy) in [
+            ("body too long", too_long, "length limit", false),
+            (
+                "too long, without Content-Length",
+                Some(streamed),
+                "length limit",
+                false,
+            ),
+            ("error status", Some(not_found), "404", false),
+            ("not HTTP", Some(ssh_banner), "cannot be read", true),
+            ("connection closed", Some(String::new()), "cannot be read", true),
+            ("no response", None, "did not answer within 2 s", true),
+        ] {
+            *response.lock().unwrap() = raw_response;
+
+            let failure = core.info().await.unwrap_err();
+
+            assert!(failure.reason().contains(reason), "{case}: {failure:?}");
+            assert_eq!(matches!(failure, Silence::Unanswered(_)), may_be_busy, "{case}");
+        }
     }
 
     #[tokio::test]
-    async fn a_request_is_bounded_in_time_and_size() {
-        let answer = Arc::new(Mutex::new(ok("{}")));
-        let core = StellarCore::new(stand_in(Arc::clone(&answer)).await);
-        assert_eq!(core.info().await, Ok("{}".to_owned()));
-        for (text, reason) in [
-            (ok(&"x".repeat(MAX_RESPONSE_BYTES + 1)), "length limit"),
-            (
-                Some(format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(2 * MAX_RESPONSE_BYTES))),
-                "length limit",
-            ),
-            (
-                Some("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".to_owned()),
-                "404",
-            ),
-            (Some("SSH-2.0\r\n\r\n".to_owned()), "cannot be read"),
-            (Some(String::new()), "cannot be read"),
-            (None, "did not answer within 2 s"),
-        ] {
-            *answer.lock().unwrap() = text;
-            let failure = core.info().await.unwrap_err();
-            assert!(failure.reason().contains(reason), "{reason}: {failure:?}");
-            // Only a failure without any HTTP response may mean a busy process.
-            let busy = matches!(failure, Silence::Unanswered(_));
-            assert_eq!(busy, !reason.contains("length") && reason != "404", "{failure:?}");
-        }
-        let closed = StellarCore::new("http://127.0.0.1:1/info".parse().unwrap());
-        let failure = closed.info().await.unwrap_err();
-        assert!(
-            matches!(&failure, Silence::Gone(reason) if reason.contains("cannot be read")),
-            "{failure:?}"
-        );
+    async fn info_reports_core_as_gone_when_connection_is_refused() {
+        let (_socket, address) = closed_port();
+        let core = StellarCore::new(format!("http://{address}/info").parse().unwrap());
+
+        let failure = core.info().await.unwrap_err();
+
+        assert!(matches!(failure, Silence::Gone(_)), "{failure:?}");
+        assert!(failure.reason().contains("cannot be read"), "{failure:?}");
     }
 }

@@ -194,36 +194,39 @@ mod tests {
 
     use axum::http::Uri;
 
-    use super::super::arming::tests::info;
     use super::*;
-    use crate::util::recorded::recorded;
+    use crate::pod::health::fixtures::{recorded_info, recorded_json};
 
-    /// A stellar-core that gives recorded answers, and a pod with this file.
-    struct Replay {
+    /// An `UpgradeVoter` with its request file, and a mock stellar-core that replays recorded responses.
+    struct MockPod {
         voter: UpgradeVoter,
-        answers: Arc<Mutex<VecDeque<String>>>,
+        responses: Arc<Mutex<VecDeque<String>>>,
         requests: Arc<Mutex<Vec<String>>>,
         file: tempfile::NamedTempFile,
         info: Value,
     }
 
-    /// Places in `core-upgrades-exchanges.json`.
-    const NOTHING: usize = 0;
+    // Indexes of responses in `core-upgrades-exchanges.json`.
+    const UNARMED: usize = 0;
     const ACCEPTED: usize = 1;
     const ARMED: usize = 2;
-    const BY_HAND: usize = 4;
+    const MANUAL_VOTE: usize = 4;
     const EXCEPTION: usize = 10;
-    const WANTED: &str = r#"{"protocolVersion":27,"baseReserve":5000000,"time":1798186380}"#;
 
-    impl Replay {
+    /// The request that the response `ARMED` confirms.
+    const DESIRED: &str = r#"{"protocolVersion":27,"baseReserve":5000000,"time":1798186380}"#;
+
+    impl MockPod {
         async fn start() -> Self {
-            let answers: Arc<Mutex<VecDeque<String>>> = Arc::default();
+            let responses: Arc<Mutex<VecDeque<String>>> = Arc::default();
             let requests: Arc<Mutex<Vec<String>>> = Arc::default();
-            let (next, seen) = (Arc::clone(&answers), Arc::clone(&requests));
+            let next = Arc::clone(&responses);
+            let seen = Arc::clone(&requests);
             let app = axum::Router::new().fallback(async move |uri: Uri| {
                 seen.lock().unwrap().push(uri.query().unwrap().to_owned());
                 next.lock().unwrap().pop_front().unwrap_or_default()
             });
+
             let listener = crate::util::http::listen("127.0.0.1:0".parse().unwrap()).unwrap();
             let url = format!("http://{}/info", listener.local_addr().unwrap());
             tokio::spawn(crate::util::http::serve_plain(
@@ -231,86 +234,101 @@ mod tests {
                 app,
                 axum_server::Handle::new(),
             ));
+
             let file = tempfile::NamedTempFile::new().unwrap();
             let voter = UpgradeVoter::new(StellarCore::new(url.parse().unwrap()), file.path().to_owned());
             Self {
                 voter,
-                answers,
+                responses,
                 requests,
                 file,
-                info: info("core-info-armed.json"),
+                info: recorded_info("core-info-armed.json"),
             }
         }
 
-        /// The progress and the requests of one round.
-        async fn round(&mut self, file: &str, answers: &[usize]) -> (Option<Progress>, Vec<String>) {
-            let exchanges: Vec<Value> = serde_json::from_str(&recorded("core-upgrades-exchanges.json")).unwrap();
-            let bodies = answers
+        /// Runs one round with this request file, while stellar-core gives `responses` in order.
+        /// Returns the reported progress, and the query strings that stellar-core received.
+        async fn round(&mut self, file: &str, responses: &[usize]) -> (Option<Progress>, Vec<String>) {
+            let exchanges = recorded_json("core-upgrades-exchanges.json");
+            let bodies = responses
                 .iter()
-                .map(|place| exchanges[*place]["body"].as_str().unwrap().to_owned());
-            *self.answers.lock().unwrap() = bodies.collect();
+                .map(|index| exchanges[*index]["body"].as_str().unwrap().to_owned());
+            *self.responses.lock().unwrap() = bodies.collect();
             std::fs::write(self.file.path(), file).unwrap();
+
             let vote = self.voter.round(&self.info).await.unwrap();
-            (
-                vote.map(|vote| vote.progress),
-                std::mem::take(&mut self.requests.lock().unwrap()),
-            )
+
+            let requests = std::mem::take(&mut *self.requests.lock().unwrap());
+            (vote.map(|vote| vote.progress), requests)
         }
     }
 
     #[tokio::test]
-    async fn it_arms_once_reads_back_and_withdraws_its_own_vote() {
-        let mut pod = Replay::start().await;
+    async fn voter_arms_once_and_clears_its_vote_when_request_is_removed() {
+        let mut pod = MockPod::start().await;
         let set = "mode=set&upgradetime=2026-12-25T08:13:00Z&protocolversion=27&basereserve=5000000";
-        let (progress, requests) = pod.round(WANTED, &[NOTHING, ACCEPTED, ARMED]).await;
+
+        let (progress, requests) = pod.round(DESIRED, &[UNARMED, ACCEPTED, ARMED]).await;
         assert_eq!(progress, Some(Progress::Armed));
         assert_eq!(requests, ["mode=get", set, "mode=get"]);
-        assert_eq!(pod.round(WANTED, &[ARMED]).await.1, ["mode=get"]);
-        assert_eq!(pod.round("", &[ARMED, ACCEPTED]).await.1, ["mode=get", "mode=clear"]);
+
+        let (_, requests) = pod.round(DESIRED, &[ARMED]).await;
+        assert_eq!(requests, ["mode=get"], "already armed");
+
+        let (_, requests) = pod.round("", &[ARMED, ACCEPTED]).await;
+        assert_eq!(requests, ["mode=get", "mode=clear"]);
         assert_eq!(pod.round("", &[]).await, (None, Vec::new()));
     }
 
     #[tokio::test]
-    async fn without_upgrades_it_leaves_alone_what_a_person_armed() {
-        let mut pod = Replay::start().await;
+    async fn voter_keeps_a_manual_vote_when_no_upgrade_is_requested() {
+        let mut pod = MockPod::start().await;
         for file in ["", "{\"protocolVer"] {
-            assert_eq!(pod.round(file, &[BY_HAND]).await, (None, Vec::new()));
+            assert_eq!(pod.round(file, &[MANUAL_VOTE]).await, (None, Vec::new()), "{file}");
         }
-        pod.round(WANTED, &[ARMED]).await;
-        assert_eq!(pod.round("", &[BY_HAND]).await.1, ["mode=get"]);
+
+        // The user replaces the sidecar's vote, and then removes the request.
+        pod.round(DESIRED, &[ARMED]).await;
+        let (_, requests) = pod.round("", &[MANUAL_VOTE]).await;
+        assert_eq!(requests, ["mode=get"]);
     }
 
     #[tokio::test]
-    async fn after_the_expiry_on_a_public_network_it_leaves_stellar_core_alone() {
-        let mut pod = Replay::start().await;
+    async fn expired_request_on_public_network_clears_only_the_sidecars_vote() {
+        let mut pod = MockPod::start().await;
         pod.info["network"] = crate::crd::Network::parse("testnet").passphrase().into();
-        assert_eq!(pod.round(WANTED, &[ARMED]).await.0, Some(Progress::Armed));
+        assert_eq!(pod.round(DESIRED, &[ARMED]).await.0, Some(Progress::Armed));
+
+        // The user moves the request into the past.
         let expired = Some(Progress::Refused(EXPIRED_MESSAGE.to_owned()));
-        let moved_back = WANTED.replace("1798186380", "1000");
+        let moved_back = DESIRED.replace("1798186380", "1000");
         let (progress, requests) = pod.round(&moved_back, &[ARMED, ACCEPTED]).await;
         assert_eq!(progress, expired);
         assert_eq!(requests, ["mode=get", "mode=clear"]);
 
-        pod.round(WANTED, &[ARMED]).await;
+        // The request expires after the user has replaced the sidecar's vote.
+        pod.round(DESIRED, &[ARMED]).await;
         pod.info["ledger"]["closeTime"] = (1_798_186_380 + 900).into();
-        assert_eq!(pod.round(WANTED, &[BY_HAND]).await.1, ["mode=get"]);
-        assert_eq!(pod.round(WANTED, &[BY_HAND]).await, (expired, Vec::new()));
-        let applied = pod.round(r#"{"baseFee":100,"time":1000}"#, &[BY_HAND]).await;
+        assert_eq!(pod.round(DESIRED, &[MANUAL_VOTE]).await.1, ["mode=get"]);
+        assert_eq!(pod.round(DESIRED, &[MANUAL_VOTE]).await, (expired, Vec::new()));
+
+        // An expired request whose values are on the ledger counts as applied.
+        let applied = pod.round(r#"{"baseFee":100,"time":1000}"#, &[MANUAL_VOTE]).await;
         assert_eq!(applied, (Some(Progress::Applied), Vec::new()));
     }
 
     #[tokio::test]
-    async fn an_error_with_status_200_is_a_refusal() {
-        let mut pod = Replay::start().await;
-        for (answers, words) in [
-            (&[NOTHING, EXCEPTION][..], "Protocol version error"),
-            (&[NOTHING, ACCEPTED, NOTHING], "did not store them"),
+    async fn vote_is_reported_as_refused_when_core_rejects_or_drops_it() {
+        let mut pod = MockPod::start().await;
+        for (responses, expected) in [
+            (&[UNARMED, EXCEPTION][..], "Protocol version error"),
+            (&[UNARMED, ACCEPTED, UNARMED], "did not store them"),
             (&[EXCEPTION], "did not report"),
         ] {
-            let (progress, _) = pod.round(WANTED, answers).await;
+            let (progress, _) = pod.round(DESIRED, responses).await;
             assert!(
-                matches!(&progress, Some(Progress::Refused(why)) if why.contains(words)),
-                "{progress:?}"
+                matches!(&progress, Some(Progress::Refused(message)) if message.contains(expected)),
+                "{expected}: {progress:?}"
             );
         }
     }

@@ -49,14 +49,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reserve_of_root_is_no_room() {
-        assert_eq!(capacity(100, 24, 19, 4096).percent_free(), Some(20));
-        assert_eq!(capacity(100, 5, 0, 4096).percent_free(), Some(0));
+    fn space_reserved_for_root_does_not_count_as_free() {
+        let percent_free =
+            |free_for_root, free_for_others| capacity(100, free_for_root, free_for_others, 4096).percent_free();
+
+        assert_eq!(percent_free(24, 19), Some(20));
+        assert_eq!(percent_free(5, 0), Some(0));
         assert_eq!(capacity(0, 0, 0, 1).percent_free(), None, "btrfs counts no inodes");
     }
 
     #[test]
-    fn only_a_directory_that_exists_is_measured() {
+    fn measure_succeeds_only_for_an_existing_directory() {
         let directory = tempfile::tempdir().unwrap();
         let (bytes, _) = measure(directory.path()).unwrap();
         assert!((1..=bytes.total).contains(&bytes.free), "{bytes:?}");

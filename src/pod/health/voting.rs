@@ -394,4 +394,4 @@ impl VotingJudge {
 
 #[cfg(test)]
 #[path = "voting_tests.rs"]
-pub(crate) mod tests;
+mod tests;
