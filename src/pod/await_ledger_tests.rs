@@ -1,4 +1,5 @@
-//! Tests: the runs of the container `await-ledger`, on files of their own.
+//! Tests the `await-ledger` init container: when it reports its volume and waits for a start permit, and what it then
+//! prepares for stellar-core.
 
 use futures::FutureExt as _;
 use serde_json::json;
@@ -7,10 +8,11 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::core_config::Seed;
-use crate::pod::backup::tests::main_backup;
+use crate::pod::backup::tests::fixtures::main_backup;
 use crate::pod::start::handover::Task;
 use crate::pod_messages::start::{Role, Source, VolumeReport};
 
+/// The container, with its files in a temporary directory. The pod's UID is `pod`, and its volume name is `first`.
 struct Pod {
     dir: TempDir,
     command: AwaitLedger,
@@ -38,11 +40,12 @@ impl Pod {
             user_set_max_slots: false,
         };
         let pod = Self { dir, command };
-        pod.render(1);
+        pod.write_config(1);
         pod
     }
 
-    fn render(&self, seed: u8) {
+    /// Writes a fresh stellar-core.cfg, whose seed consists of the byte `seed`.
+    fn write_config(&self, seed: u8) {
         let seed = PrivateKey([seed; 32]).as_unredacted().to_string();
         let text = format!(
             "NODE_SEED=\"{}\"\n[QUORUM_SET]\nVALIDATORS=[\"own\"]\n[HISTORY]\n",
@@ -51,19 +54,17 @@ impl Pod {
         fs::write(&self.command.config, text).unwrap();
     }
 
-    fn holds(&self, number: u32) -> Option<Ledger> {
+    /// Makes `stellar-core offline-info` show this last ledger. Ledger 1 means an empty volume.
+    fn set_ledger(&self, number: u32) -> Option<Ledger> {
         let info = json!({ "info": { "ledger": { "num": number, "hash": "0".repeat(64) } } });
-        fs::write(
-            self.dir.path().join("info"),
-            format!("a log {{line}}\n{info:#}\nanother\n"),
-        )
-        .unwrap();
+        let output = format!("a log {{line}}\n{info:#}\nanother\n");
+        fs::write(self.dir.path().join("info"), output).unwrap();
         Some(Ledger { number, hash: 0 })
     }
 
-    fn permit(&self, pod: &str, ledger: Option<Ledger>, role: Role) {
+    fn grant_permit(&self, pod_uid: &str, ledger: Option<Ledger>, role: Role) {
         let permit = StartPermit {
-            pod: pod.to_owned(),
+            pod: pod_uid.to_owned(),
             ledger,
             claim: Some("claim".to_owned()),
             role,
@@ -73,17 +74,19 @@ impl Pod {
         fs::write(self.dir.path().join(pod_paths::PERMIT_FILE), to_text(&permit)).unwrap();
     }
 
-    /// The exit code of one run; `None` if it waits.
+    /// Runs the container once. Returns its exit code, or `None` if it waits for a permit.
     fn run(&self) -> Option<ExitCode> {
         self.command.run_step().now_or_never().map(Result::unwrap)
     }
 
-    fn reports(&self) -> VolumeReport {
+    /// Runs the container, which must exit with a report of its volume instead of starting.
+    fn expect_report(&self) -> VolumeReport {
         assert_eq!(self.run(), Some(ExitCode::from(REPORTED_EXIT_CODE)));
         from_text(&self.read("report").unwrap()).unwrap()
     }
 
-    fn starts(&self) -> Started {
+    /// Runs the container, which must let stellar-core start.
+    fn expect_start(&self) -> Started {
         assert_eq!(self.run(), Some(ExitCode::SUCCESS));
         from_text(&self.read("report").unwrap()).unwrap()
     }
@@ -94,195 +97,216 @@ impl Pod {
 }
 
 #[tokio::test]
-async fn a_volume_waits_once_and_its_copy_waits_again() {
+async fn volume_needs_a_permit_once_and_again_when_its_name_changes() {
     let mut pod = Pod::new();
-    let ledger = pod.holds(27);
-    for (addressee, of) in [("a pod from a backup", ledger), ("pod", None)] {
-        pod.permit(addressee, of, Role::Start);
-        assert_eq!(pod.reports().ledger, ledger);
-        assert_eq!(pod.run(), None, "{addressee}");
+    let ledger = pod.set_ledger(27);
+
+    for (case, pod_uid, permitted_ledger) in [
+        ("permit for another pod", "a pod from a backup", ledger),
+        ("permit for another ledger", "pod", None),
+    ] {
+        pod.grant_permit(pod_uid, permitted_ledger, Role::Start);
+        assert_eq!(pod.expect_report().ledger, ledger, "{case}");
+        assert_eq!(pod.run(), None, "{case}");
     }
-    pod.reports();
-    pod.permit("pod", ledger, Role::Start);
-    assert_eq!(pod.starts().ledger, ledger);
+
+    pod.expect_report();
+    pod.grant_permit("pod", ledger, Role::Start);
+    assert_eq!(pod.expect_start().ledger, ledger);
 
     pod.command.pod_uid = "after a power cut".to_owned();
-    assert_eq!(pod.starts(), Started::default());
+    assert_eq!(pod.expect_start(), Started::default());
+
     pod.command.volume = "a restored claim".to_owned();
-    assert_eq!(pod.reports().claim.as_deref(), Some("claim"));
+    assert_eq!(pod.expect_report().claim.as_deref(), Some("claim"));
 }
 
 #[tokio::test]
-async fn in_two_steps_a_volume_reports_and_waits_without_a_failure() {
+async fn separate_report_and_wait_steps_both_exit_successfully() {
     let mut pod = Pod::new();
-    let ledger = pod.holds(27);
-    let step = |pod: &mut Pod, step| {
+    let ledger = pod.set_ledger(27);
+    let run_step = |pod: &mut Pod, step| {
         pod.command.step = Some(step);
         fs::write(&pod.command.report, "").unwrap();
         (pod.run(), pod.read("report").unwrap())
     };
-    let (code, report) = step(&mut pod, Step::Report);
+
+    let (code, report) = run_step(&mut pod, Step::Report);
     assert_eq!(code, Some(ExitCode::SUCCESS));
     assert_eq!(from_text::<VolumeReport>(&report).unwrap().ledger, ledger);
-    assert_eq!(step(&mut pod, Step::Wait).0, None);
-    pod.permit("pod", ledger, Role::Start);
-    assert_eq!(pod.starts().ledger, ledger);
 
+    assert_eq!(run_step(&mut pod, Step::Wait).0, None);
+    pod.grant_permit("pod", ledger, Role::Start);
+    assert_eq!(pod.expect_start().ledger, ledger);
+
+    // The volume is verified now, so a later pod reports nothing and does not wait.
     pod.command.pod_uid = "after a power cut".to_owned();
-    assert_eq!(step(&mut pod, Step::Report), (Some(ExitCode::SUCCESS), String::new()));
-    assert_eq!(step(&mut pod, Step::Wait), (Some(ExitCode::SUCCESS), "{}".to_owned()));
+    assert_eq!(
+        run_step(&mut pod, Step::Report),
+        (Some(ExitCode::SUCCESS), String::new())
+    );
+    assert_eq!(
+        run_step(&mut pod, Step::Wait),
+        (Some(ExitCode::SUCCESS), "{}".to_owned())
+    );
 }
 
 #[tokio::test]
-async fn a_volume_that_cannot_be_read_is_not_reported_as_empty() {
+async fn unreadable_volume_is_not_reported_as_empty() {
     let pod = Pod::new();
     fs::write(pod.dir.path().join("info"), "No DB schema version found\n").unwrap();
-    assert_eq!(pod.reports().ledger, None);
+
+    assert_eq!(pod.expect_report().ledger, None);
 }
 
 #[tokio::test]
-async fn a_follower_has_its_own_set_only_after_a_new_ledger() {
+async fn follower_trusts_only_its_source_until_it_has_caught_up() {
     let mut pod = Pod::new();
-    let newest = Source {
+    let source = Source {
         node: NodeId::new("stellar", "d"),
         key: "GNEWEST".to_owned(),
         ledger: Some(150),
         history: Some(11629),
         restored: false,
     };
-    pod.permit("pod", pod.holds(1), Role::Follow(newest));
-    pod.reports();
-    assert_eq!(pod.starts().follows.as_deref(), Some("GNEWEST"));
-    assert!(
-        pod.read("stellar-core.cfg")
-            .unwrap()
-            .contains("VALIDATORS=[\"GNEWEST\"]")
-    );
+    pod.grant_permit("pod", pod.set_ledger(1), Role::Follow(source));
+
+    pod.expect_report();
+    assert_eq!(pod.expect_start().follows.as_deref(), Some("GNEWEST"));
+    let config = pod.read("stellar-core.cfg").unwrap();
+    assert!(config.contains("VALIDATORS=[\"GNEWEST\"]"), "{config}");
     assert_eq!(pod.read(script_files::CATCHUP_TARGET).as_deref(), Some("127/0\n"));
 
+    // The next pod needs a permit at the source's ledger, but not beyond it.
     pod.command.pod_uid = "the next".to_owned();
-    pod.render(1);
-    pod.holds(150);
-    pod.reports();
-    pod.holds(151);
-    assert_eq!(pod.starts(), Started::default());
+    pod.write_config(1);
+    pod.set_ledger(150);
+    pod.expect_report();
+    pod.set_ledger(151);
+    assert_eq!(pod.expect_start(), Started::default());
     assert_eq!(pod.read(script_files::CATCHUP_TARGET), None);
 }
 
 #[tokio::test]
-async fn a_validator_far_behind_a_running_network_fetches_its_last_checkpoint_first() {
-    for (own, reached, setting, target) in [
-        (1, Some(149), "", Some("127/0\n")),
-        (1, Some(110), "", Some("63/max\n")),
-        (20, Some(160), "", Some("127/0\n")),
-        (1, Some(149), "CATCHUP_COMPLETE=true\n", Some("127/max\n")),
-        (1, Some(80), "", None),
-        (140, Some(149), "", None),
-        (1, None, "", None),
+async fn validator_far_behind_first_catches_up_to_the_last_checkpoint() {
+    let full = "CATCHUP_COMPLETE=true\n";
+
+    // The target is the argument of `stellar-core catchup`: a checkpoint, and how many ledgers to replay.
+    for (case, volume_ledger, network_ledger, setting, target) in [
+        ("empty volume", 1, Some(149), "", Some("127/0\n")),
+        ("only one checkpoint exists", 1, Some(110), "", Some("63/max\n")),
+        ("used volume far behind", 20, Some(160), "", Some("127/0\n")),
+        ("full history requested", 1, Some(149), full, Some("127/max\n")),
+        ("young network", 1, Some(80), "", None),
+        ("slightly behind", 140, Some(149), "", None),
+        ("network ledger unknown", 1, None, "", None),
     ] {
         let mut pod = Pod::new();
         pod.command.step = Some(Step::Wait);
-        fs::write(
-            &pod.command.config,
-            setting.to_owned() + &pod.read("stellar-core.cfg").unwrap(),
-        )
-        .unwrap();
-        let permit = json!({ "pod": "pod", "ledger": pod.holds(own), "role": "start", "reached": reached });
+        let config = setting.to_owned() + &pod.read("stellar-core.cfg").unwrap();
+        fs::write(&pod.command.config, config).unwrap();
+        let ledger = pod.set_ledger(volume_ledger);
+        let permit = json!({ "pod": "pod", "ledger": ledger, "role": "start", "reached": network_ledger });
         fs::write(pod.dir.path().join(pod_paths::PERMIT_FILE), permit.to_string()).unwrap();
-        pod.starts();
-        assert_eq!(
-            pod.read(script_files::CATCHUP_TARGET).as_deref(),
-            target,
-            "{own} {reached:?}"
-        );
+
+        pod.expect_start();
+
+        assert_eq!(pod.read(script_files::CATCHUP_TARGET).as_deref(), target, "{case}");
     }
 }
 
 #[tokio::test]
-async fn a_vote_is_forgotten_once_and_a_new_seed_is_told() {
+async fn resume_drops_saved_vote_once_and_next_start_reports_new_seed() {
     let pod = Pod::new();
-    pod.permit("pod", pod.holds(27), Role::Resume);
-    pod.reports();
-    assert!(!pod.starts().has_new_seed);
+    pod.grant_permit("pod", pod.set_ledger(27), Role::Resume);
+    pod.expect_report();
+    assert!(!pod.expect_start().has_new_seed);
     assert!(pod.read(pod_paths::FORGET_VOTE_CONFIG).is_some());
 
-    pod.render(2);
-    let started = pod.starts();
+    pod.write_config(2);
+    let started = pod.expect_start();
     assert!(started.has_new_seed);
     assert_eq!(started.earlier_keys, [Seed::from_bytes([1; 32]).unwrap().public_key()]);
     assert_eq!(pod.read(pod_paths::FORGET_VOTE_CONFIG), None);
 }
 
 #[tokio::test]
-async fn a_volume_behind_its_archives_reports_them_in_spite_of_its_marker() {
+async fn verified_volume_reports_again_when_an_archive_is_ahead() {
     let pod = Pod::new();
-    let ledger = pod.holds(63);
-    assert_eq!(pod.reports().archives, None);
-    pod.permit("pod", ledger, Role::Start);
-    pod.starts();
+    let ledger = pod.set_ledger(63);
+    assert_eq!(pod.expect_report().archives, None);
+    pod.grant_permit("pod", ledger, Role::Start);
+    pod.expect_start();
+
+    // Each line of this file has the newest checkpoint of one external archive.
     let file = pod.dir.path().join(script_files::CHECKPOINTS);
     fs::write(&file, "63\nunknown\n").unwrap();
-    pod.starts();
+    pod.expect_start();
+
     fs::write(&file, "63\nunknown\n127\n0\n").unwrap();
-    let archives = pod.reports().archives.unwrap();
+    let archives = pod.expect_report().archives.unwrap();
     assert_eq!((archives.checkpoint, archives.has_unread), (127, true));
 }
 
 #[tokio::test]
-async fn a_restore_reaches_the_core_container_of_a_new_template_and_of_a_stored_one() {
-    let (mut pod, ledger) = (Pod::new(), Ledger { number: 127, hash: 10 });
+async fn restore_task_is_passed_on_in_both_old_and_new_pod_templates() {
+    let ledger = Ledger { number: 127, hash: 10 };
+    let mut pod = Pod::new();
     pod.command.step = Some(Step::Wait);
-    pod.permit("pod", pod.holds(1), Role::Restore(ledger));
+    pod.grant_permit("pod", pod.set_ledger(1), Role::Restore(ledger));
     fs::create_dir(pod.dir.path().join("archive-excerpt")).unwrap();
     fs::write(pod.dir.path().join("archive-excerpt/end"), "127 far away").unwrap();
-    pod.starts();
+
+    // An old template sets `offline_info`, and gets the task as a plain file for its shell script.
+    pod.expect_start();
     assert_eq!(pod.read("restore-target").unwrap(), "127/0 000000000000000a\n");
 
-    let found = script_files::read(&pod.command.offline_info.take().unwrap()).unwrap();
-    assert_eq!(found.longest_archive.as_ref().unwrap().archive, "far away");
+    // A new template requires the handover file instead.
+    let handover = script_files::read(&pod.command.offline_info.take().unwrap()).unwrap();
+    assert_eq!(handover.longest_archive.as_ref().unwrap().archive, "far away");
     assert!(matches!(pod.command.run_step().await, Err(AwaitError::NoHandover)));
-    fs::write(&pod.command.handover, to_text(&found)).unwrap();
-    for _ in 0..2 {
-        pod.starts();
-        let (target, is_external) = ("127/0".to_owned(), true);
-        let tasks = [
-            Task::Restore {
-                target,
-                ledger,
-                is_external,
-            },
-            Task::ForgetVote,
-        ];
-        assert_eq!(pod.command.read_handover().unwrap().tasks, tasks);
+
+    fs::write(&pod.command.handover, to_text(&handover)).unwrap();
+    let restore = Task::Restore {
+        target: "127/0".to_owned(),
+        ledger,
+        is_external: true,
+    };
+    let expected = [restore, Task::ForgetVote];
+    for run in ["first run", "second run"] {
+        pod.expect_start();
+        assert_eq!(pod.command.read_handover().unwrap().tasks, expected, "{run}");
     }
 }
 
 #[tokio::test]
-async fn a_restore_goes_on_after_a_reboot_although_the_backup_has_grown() {
-    let (mut pod, memory) = (Pod::new(), TempDir::new().unwrap());
-    let ((backup, planned), (grown, _)) = (main_backup(119).await, main_backup(127).await);
+async fn same_pod_continues_restore_after_reboot_although_backup_grew() {
+    let mut pod = Pod::new();
+    let (backup, planned) = main_backup(119).await;
+    let (grown, _) = main_backup(127).await;
     pod.command.check_backup_unchanged_once(&backup, planned).await.unwrap();
-    pod.command.config = memory.path().join("stellar-core.cfg");
+
+    // A reboot empties the config directory, which is in memory.
+    let empty_dir = TempDir::new().unwrap();
+    pod.command.config = empty_dir.path().join("stellar-core.cfg");
     pod.command.check_backup_unchanged_once(&grown, planned).await.unwrap();
+
     pod.command.pod_uid = "another".to_owned();
-    pod.command
-        .check_backup_unchanged_once(&grown, planned)
-        .await
-        .unwrap_err();
+    assert!(pod.command.check_backup_unchanged_once(&grown, planned).await.is_err());
 }
 
 impl Pod {
-    /// Starts a pod whose base config has the value `configured`, and returns the value that stellar-core gets.
+    /// Starts the pod at `ledger` with `MAX_SLOTS_TO_REMEMBER=configured`. Returns the value that stellar-core gets.
     fn remembered_ledgers(&mut self, configured: u32, ledger: u32, role: Role) -> u32 {
         self.command.step = Some(Step::Wait);
-        self.render(1);
+        self.write_config(1);
         let config = format!(
             "MAX_SLOTS_TO_REMEMBER={configured}\n{}",
             self.read("stellar-core.cfg").unwrap()
         );
         fs::write(&self.command.config, config).unwrap();
-        self.permit("pod", self.holds(ledger), role);
-        self.starts();
+        self.grant_permit("pod", self.set_ledger(ledger), role);
+        self.expect_start();
         self.remembered_ledgers_in("stellar-core.cfg")
     }
 
@@ -293,7 +317,7 @@ impl Pod {
 }
 
 #[tokio::test]
-async fn a_volume_keeps_the_number_of_remembered_ledgers_that_it_began_with() {
+async fn volume_keeps_its_initial_max_slots_to_remember() {
     for (case, first_ledger, configured, is_user_supplied, expected) in [
         ("empty volume", 1, 120, false, 92),
         ("volume of an older release", 500, 120, false, 120),
@@ -302,33 +326,22 @@ async fn a_volume_keeps_the_number_of_remembered_ledgers_that_it_began_with() {
     ] {
         let mut pod = Pod::new();
         pod.command.user_set_max_slots = is_user_supplied;
-        assert_eq!(
-            pod.remembered_ledgers(configured, first_ledger, Role::Start),
-            expected,
-            "{case}"
-        );
-        assert_eq!(
-            pod.remembered_ledgers(configured, 600, Role::Start),
-            expected,
-            "{case}: restart"
-        );
+
+        let first = pod.remembered_ledgers(configured, first_ledger, Role::Start);
+        assert_eq!(first, expected, "{case}");
+        let restarted = pod.remembered_ledgers(configured, 600, Role::Start);
+        assert_eq!(restarted, expected, "{case}: restart");
 
         pod.command.volume = "unverified".to_owned();
-        assert_eq!(
-            pod.remembered_ledgers(configured, 700, Role::Resume),
-            expected,
-            "{case}: recovery"
-        );
-        assert_eq!(
-            pod.remembered_ledgers_in(pod_paths::FORGET_VOTE_CONFIG),
-            expected,
-            "{case}"
-        );
+        let recovered = pod.remembered_ledgers(configured, 700, Role::Resume);
+        assert_eq!(recovered, expected, "{case}: recovery");
+        let while_dropping_vote = pod.remembered_ledgers_in(pod_paths::FORGET_VOTE_CONFIG);
+        assert_eq!(while_dropping_vote, expected, "{case}");
     }
 }
 
 #[tokio::test]
-async fn a_volume_does_not_return_to_the_lower_default_after_the_user_has_raised_the_value() {
+async fn max_slots_stays_high_after_the_user_has_raised_it() {
     let mut pod = Pod::new();
     assert_eq!(pod.remembered_ledgers(120, 1, Role::Start), 92);
 
@@ -338,8 +351,8 @@ async fn a_volume_does_not_return_to_the_lower_default_after_the_user_has_raised
     }
 }
 
-/// Treats the marker as the pods of 698e049 to adc9470 do: they save the fields that they know, if the keys have changed.
-fn start_released_pod(pod: &Pod) {
+/// Does what pods of the releases 698e049 to adc9470 do: if the marker's keys change, they save the fields they know.
+fn start_older_release(pod: &Pod) {
     let marker: serde_json::Value = serde_json::from_str(&pod.read("marker").unwrap()).unwrap();
     let stored_keys = marker["keys"].as_array().unwrap();
 
@@ -358,22 +371,22 @@ fn start_released_pod(pod: &Pod) {
 }
 
 #[tokio::test]
-async fn a_volume_does_not_return_to_the_lower_default_after_a_rollback_of_the_operator() {
+async fn max_slots_stays_high_after_an_operator_rollback() {
     let mut pod = Pod::new();
     assert_eq!(pod.remembered_ledgers(120, 1, Role::Start), 92);
     assert_eq!(pod.remembered_ledgers(120, 300, Role::Start), 92);
 
-    start_released_pod(&pod);
+    start_older_release(&pod);
     assert_eq!(pod.remembered_ledgers(120, 600, Role::Start), 120);
 }
 
 #[tokio::test]
-async fn the_repeated_key_of_a_new_volume_is_reported_once_after_a_change_of_seed() {
+async fn previous_key_is_reported_only_once_after_a_seed_change() {
     let mut pod = Pod::new();
     pod.remembered_ledgers(120, 1, Role::Start);
 
-    pod.render(2);
-    let started = pod.starts();
+    pod.write_config(2);
+    let started = pod.expect_start();
     assert!(started.has_new_seed);
     assert_eq!(started.earlier_keys.len(), 1);
 }
@@ -387,9 +400,9 @@ fn restores_votes(written_with: u32, read_with: u32, newest: u32, gap: u32) -> b
     (newest - gap + 1..=newest + 1).all(|ledger| records.range(..=read_with).any(|(_, saved)| *saved == ledger))
 }
 
-/// Released followers (adc9470) fetch no checkpoint unless they are over 90 ledgers behind.
+/// Followers of older releases (adc9470) fetch no checkpoint unless they are over 90 ledgers behind.
 #[tokio::test]
-async fn a_new_source_can_serve_a_released_follower_that_is_80_or_90_ledgers_behind() {
+async fn source_remembers_votes_for_a_follower_up_to_90_ledgers_behind() {
     let count_stalls = |written_with, read_with, gap| {
         (200..321)
             .filter(|newest| !restores_votes(written_with, read_with, *newest, gap))

@@ -264,13 +264,14 @@ fn is_valid_url(text: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn with(key: &str, value: &str) -> Settings {
+    /// Returns valid settings, except that `key` is set to `value`.
+    fn settings_with(key: &str, value: &str) -> Settings {
         let endpoint = ("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
         Settings::new([(KEY_ID_ENV, "id"), (SECRET_KEY_ENV, "secret"), endpoint, (key, value)])
     }
 
     #[test]
-    fn a_wrong_value_is_named_by_its_key_and_not_quoted() {
+    fn invalid_setting_error_names_the_key_but_hides_the_value() {
         for (key, value) in [
             ("AWS_ENDPOINT_URL", "hidden:9000"),
             ("AWS_ENDPOINT_URL", "\"http://hidden\""),
@@ -290,27 +291,27 @@ mod tests {
                 "-----BEGIN CERTIFICATE-----\nhiddenAA\n-----END CERTIFICATE-----",
             ),
         ] {
-            let error = with(key, value).client("bucket").expect_err(value);
+            let error = settings_with(key, value).client("bucket").expect_err(value);
             assert_eq!(error.key, key, "{value}");
             assert!(!error.to_string().contains("hidden"), "{error}");
         }
     }
 
     #[test]
-    fn blanks_and_line_ends_are_trimmed() {
+    fn whitespace_and_byte_order_mark_are_trimmed() {
         for (key, value) in [
             ("AWS_ENDPOINT_URL", "http://[::1]:1/"),
             (KEY_ID_ENV, "id"),
             ("AWS_REGION", "auto"),
         ] {
-            let settings = with(key, &format!("\u{feff} {value}\t\r\n"));
-            assert_eq!(settings.0[key], value);
+            let settings = settings_with(key, &format!("\u{feff} {value}\t\r\n"));
+            assert_eq!(settings.0[key], value, "{key}");
             settings.client("bucket").unwrap();
         }
     }
 
     #[test]
-    fn the_region_of_the_secret_beats_that_of_the_cluster() {
+    fn region_from_the_secret_overrides_the_clusters_region() {
         let settings = Settings::new([(REGION_ENV, "eu-west-1"), ("AWS_REGION", "us-east-2")]);
         assert_eq!(settings.0["AWS_REGION"], "eu-west-1");
     }

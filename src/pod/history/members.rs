@@ -214,7 +214,7 @@ mod tests {
 
     const FILE: &str = "/ledger/00/00/00/ledger-0000003f.xdr.gz";
 
-    /// An archive on loopback that goes up to a ledger, and has `FILE` or not.
+    /// Serves a member's archive on loopback. It ends at the ledger `newest`, and contains `FILE` if `has_file` is set.
     async fn archive(newest: u32, has_file: bool) -> Server {
         let state = get(move || async move { format!("{{\"currentLedger\": {newest}}}") });
         let mut app = Router::new()
@@ -234,45 +234,47 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_file_comes_from_a_member_that_has_it() {
-        let (old, new, empty) = (
-            archive(63, true).await,
-            archive(127, false).await,
-            archive(0, false).await,
-        );
-        let all = || vec![empty.clone(), new.clone(), old.clone()];
-        assert_eq!(find_server(all(), FILE).await, Some(old.clone()));
-        assert_eq!(find_server(all(), ROOT_STATE_URL_PATH).await, Some(new.clone()));
+    async fn find_server_picks_member_with_the_file_or_the_newest_root_state() {
+        let with_file = archive(63, true).await;
+        let newest = archive(127, false).await;
+        let empty = archive(0, false).await;
+        let all = || vec![empty.clone(), newest.clone(), with_file.clone()];
+
+        assert_eq!(find_server(all(), FILE).await, Some(with_file.clone()));
+        assert_eq!(find_server(all(), ROOT_STATE_URL_PATH).await, Some(newest.clone()));
         for other in ["/ledger/none", "/alive", "/ledger/../alive", "/peers/ledger/x", ""] {
             assert_eq!(find_server(all(), other).await, None, "{other}");
         }
     }
 
     #[tokio::test]
-    async fn a_file_is_passed_on_with_its_length() {
+    async fn proxied_file_keeps_its_content_length() {
         let member = archive(63, true).await;
         for (method, content) in [(Method::GET, "content"), (Method::HEAD, "")] {
-            let (head, body) = proxy_file(vec![member.clone()], method, FILE).await.into_parts();
-            assert_eq!(
-                (head.status, &head.headers["content-length"]),
-                (StatusCode::OK, &7.into())
-            );
-            assert_eq!(axum::body::to_bytes(body, 100).await.unwrap(), content);
+            let (head, body) = proxy_file(vec![member.clone()], method.clone(), FILE)
+                .await
+                .into_parts();
+
+            assert_eq!(head.status, StatusCode::OK, "{method}");
+            assert_eq!(head.headers["content-length"], "7", "{method}");
+            assert_eq!(axum::body::to_bytes(body, 100).await.unwrap(), content, "{method}");
         }
     }
 
     #[tokio::test]
-    async fn a_redirect_of_a_member_is_neither_followed_nor_passed_on() {
+    async fn redirect_from_a_member_is_neither_followed_nor_forwarded() {
         let (host, port) = archive(63, true).await;
         let redirect = axum::response::Redirect::temporary(&format!("http://{host}:{port}{FILE}"));
         let member = serve(Router::new().route(FILE, get(|| async { redirect }).head(|| async {}))).await;
-        let answer = proxy_file(vec![member], Method::GET, FILE).await;
-        assert_eq!(answer.status(), StatusCode::BAD_GATEWAY);
-        assert_eq!(answer.headers().get("location"), None);
+
+        let response = proxy_file(vec![member], Method::GET, FILE).await;
+
+        assert_eq!(response.status(), StatusCode::BAD_GATEWAY);
+        assert_eq!(response.headers().get("location"), None);
     }
 
     #[test]
-    fn only_members_with_an_archive_and_a_valid_name_are_asked() {
+    fn servers_are_other_members_with_an_archive_and_a_valid_name() {
         let record = |(name, history): (&str, Option<u16>)| PeerRecord {
             node: NodeId::new("stellar", name),
             port: 11625,
@@ -288,6 +290,7 @@ mod tests {
             ("e.org", Some(5)),
         ];
         let list = PeerList::new(Timestamp::UNIX_EPOCH, members.map(record).into());
+
         let expected = [
             ("c-0.c-headless.stellar.svc.x.", 3),
             ("a-0.a-headless.stellar.svc.x.", 1),
@@ -299,12 +302,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_own_pod_is_sent_to_members() {
+    async fn member_proxy_is_forbidden_except_from_loopback() {
         let group = GroupArgs {
             node: None,
             peers: None,
             cluster_domain: None,
         };
+
+        // Without a peer list, an allowed request gets 404, or 503 for the checkpoint probe.
         for (client, path, status) in [
             ("127.0.0.1", PEERS_ARCHIVE_PATH, 404),
             ("::1", PEERS_ARCHIVE_PATH, 404),
@@ -315,16 +320,19 @@ mod tests {
         ] {
             let (permit, _) = ConnectionLimit::new(1, 1).take(client.parse().unwrap());
             let request = axum::http::Request::get(path).extension(permit).body(Body::empty());
-            let answer = router(group.clone()).oneshot(request.unwrap()).await.unwrap();
-            assert_eq!(answer.status(), status, "{client} {path}");
+            let response = router(group.clone()).oneshot(request.unwrap()).await.unwrap();
+            assert_eq!(response.status(), status, "{client} {path}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn clients_share_one_check_also_if_the_first_hangs_up() {
+    async fn checkpoint_check_is_cached_even_if_its_client_disconnects() {
         let cache = CheckpointCache::default();
+
+        // The first client starts a check, and disconnects before its result arrives.
         assert_eq!(cache.clone().get(async { true }).now_or_never(), None);
         assert!(cache.clone().get(async { false }).await);
+
         tokio::time::advance(CHECKPOINT_TTL).await;
         assert!(!cache.get(async { false }).await);
     }

@@ -1,4 +1,4 @@
-//! Tests: what pruning deletes, and what it never does.
+//! Tests which files pruning deletes from the history archive on a volume, and which it must keep.
 
 use std::fs;
 use std::time::SystemTime;
@@ -19,7 +19,7 @@ fn bucket_path(bucket: u8) -> String {
     file_path("bucket", &hash(bucket), "xdr.gz")
 }
 
-/// Writes a file at the time of a ledger.
+/// Writes a file that was modified when `ledger` closed. Ledger N closes at second N.
 fn write(dir: &Path, path: &str, content: &str, ledger: u32) {
     let path = dir.join(path);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -28,7 +28,7 @@ fn write(dir: &Path, path: &str, content: &str, ledger: u32) {
     fs::File::open(path).unwrap().set_modified(time).unwrap();
 }
 
-/// An archive of these checkpoints. Each names a live bucket, the output of a merge, and a bucket of the hot archive.
+/// Creates an archive. Each checkpoint has its ledger and three bucket IDs: live, merge output and hot archive.
 fn archive(checkpoints: &[(u32, [u8; 3])]) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path(), &state_path(0), "{}", 0);
@@ -50,18 +50,18 @@ fn archive(checkpoints: &[(u32, [u8; 3])]) -> TempDir {
     dir
 }
 
-/// All files and directories.
+/// Lists all files and directories below `dir`, as relative paths.
 fn tree(dir: &Path) -> BTreeSet<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().map(Result::unwrap);
-    let of_entry = |entry: fs::DirEntry| {
+    let with_descendants = |entry: fs::DirEntry| {
         let name = PathBuf::from(entry.file_name());
         let inner: Vec<_> = tree(&entry.path()).iter().map(|path| name.join(path)).collect();
         inner.into_iter().chain([name])
     };
-    entries.flat_map(of_entry).collect()
+    entries.flat_map(with_descendants).collect()
 }
 
-/// Bucket 1 stays all the time, and bucket 2 returns for one checkpoint.
+/// Every checkpoint uses bucket 1. Bucket 2 goes out of use, and is used again by checkpoint 831.
 const CHECKPOINTS: [(u32, [u8; 3]); 5] = [
     (63, [2, 3, 1]),
     (319, [4, 5, 1]),
@@ -70,65 +70,80 @@ const CHECKPOINTS: [(u32, [u8; 3]); 5] = [
     (1087, [8, 9, 1]),
 ];
 
+/// Prunes as if everything were backed up, and returns the number of deleted checkpoints.
+fn prune_keeping(dir: &TempDir, kept_ledgers: u32) -> Result<usize, PruneError> {
+    prune(dir.path(), kept_ledgers, |_| Ok(true), BATCH_SIZE)
+}
+
 #[test]
-fn a_pruned_archive_equals_one_that_began_later() {
-    for (kept, deleted) in [(u32::MAX, 0), (1024, 0), (1023, 1), (512, 2), (0, 4)] {
-        for batch in [1, BATCH_SIZE] {
+fn pruned_archive_equals_an_archive_that_began_later() {
+    for (kept_ledgers, expected_count) in [(u32::MAX, 0), (1024, 0), (1023, 1), (512, 2), (0, 4)] {
+        for batch_size in [1, BATCH_SIZE] {
+            let case = format!("keep {kept_ledgers} ledgers, batches of {batch_size}");
             let dir = archive(&CHECKPOINTS);
-            assert_eq!(prune(dir.path(), kept, |_| Ok(true), batch).unwrap(), deleted);
-            assert_eq!(
-                tree(dir.path()),
-                tree(archive(&CHECKPOINTS[deleted..]).path()),
-                "{kept}"
-            );
+
+            let deleted = prune(dir.path(), kept_ledgers, |_| Ok(true), batch_size).unwrap();
+
+            assert_eq!(deleted, expected_count, "{case}");
+            let expected = archive(&CHECKPOINTS[expected_count..]);
+            assert_eq!(tree(dir.path()), tree(expected.path()), "{case}");
         }
     }
 }
 
 #[test]
-fn nothing_is_deleted_while_a_state_that_stays_cannot_be_read() {
+fn nothing_is_deleted_when_a_kept_state_file_is_invalid() {
     for path in [ROOT, &state_path(831)] {
         for content in ["", "{\"currentLedger\": 831", "{\"currentLedger\": 831}"] {
             let dir = archive(&CHECKPOINTS);
             write(dir.path(), path, content, 1087);
             let before = tree(dir.path());
-            let error = prune(dir.path(), 512, |_| Ok(true), BATCH_SIZE).unwrap_err();
-            assert_eq!(error.to_string(), format!("cannot read {path}"));
-            assert_eq!(tree(dir.path()), before);
+
+            let error = prune_keeping(&dir, 512).unwrap_err();
+
+            assert_eq!(error.to_string(), format!("cannot read {path}"), "{content:?}");
+            assert_eq!(tree(dir.path()), before, "{path}: {content:?}");
         }
     }
 }
 
 #[test]
-fn a_bucket_of_the_checkpoint_that_is_being_published_stays() {
+fn bucket_of_a_checkpoint_being_published_is_kept() {
     let dir = archive(&CHECKPOINTS);
+    // Only pruned checkpoints list buckets 3 and 4, but bucket 3 is written again after the newest checkpoint.
     write(dir.path(), &bucket_path(3), "", 1150);
-    prune(dir.path(), 512, |_| Ok(true), BATCH_SIZE).unwrap();
+
+    prune_keeping(&dir, 512).unwrap();
+
     assert!(dir.path().join(bucket_path(3)).exists());
     assert!(!dir.path().join(bucket_path(4)).exists());
 }
 
 #[test]
-fn a_pass_continues_an_interrupted_one_and_leaves_other_files() {
-    let (dir, expected) = (archive(&CHECKPOINTS), archive(&CHECKPOINTS[2..]));
-    for other in ["history/history-0000003f.json", "ledger/00/00/00/notes"] {
-        write(dir.path(), other, "", 1);
-        write(expected.path(), other, "", 1);
+fn prune_finishes_an_interrupted_pass_and_keeps_unrelated_files() {
+    let dir = archive(&CHECKPOINTS);
+    let expected = archive(&CHECKPOINTS[2..]);
+    for unrelated in ["history/history-0000003f.json", "ledger/00/00/00/notes"] {
+        write(dir.path(), unrelated, "", 1);
+        write(expected.path(), unrelated, "", 1);
     }
     fs::remove_file(dir.path().join("scp/00/00/01/scp-0000013f.xdr.gz")).unwrap();
-    assert_eq!(prune(dir.path(), 512, |_| Ok(true), BATCH_SIZE).unwrap(), 2);
+
+    assert_eq!(prune_keeping(&dir, 512).unwrap(), 2);
     assert_eq!(tree(dir.path()), tree(expected.path()));
 }
 
 #[test]
-fn a_checkpoint_that_the_backup_lacks_stays_with_its_buckets() {
-    for copied in [&[][..], &[575, 831], &[63, 575], &[319]] {
-        for batch in [1, BATCH_SIZE] {
+fn checkpoint_missing_from_the_backup_is_kept_with_its_buckets() {
+    for backed_up in [&[][..], &[575, 831], &[63, 575], &[319]] {
+        for batch_size in [1, BATCH_SIZE] {
             let dir = archive(&CHECKPOINTS);
-            prune(dir.path(), 0, |ledger| Ok(copied.contains(&ledger)), batch).unwrap();
-            let mut rest = CHECKPOINTS.to_vec();
-            rest.retain(|(ledger, _)| !copied.contains(ledger));
-            assert_eq!(tree(dir.path()), tree(archive(&rest).path()), "{copied:?}");
+
+            prune(dir.path(), 0, |ledger| Ok(backed_up.contains(&ledger)), batch_size).unwrap();
+
+            let mut kept = CHECKPOINTS.to_vec();
+            kept.retain(|(ledger, _)| !backed_up.contains(ledger));
+            assert_eq!(tree(dir.path()), tree(archive(&kept).path()), "{backed_up:?}");
         }
     }
 }

@@ -31,10 +31,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_panic_is_reported_and_the_task_starts_again() {
+    async fn panicking_task_is_reported_and_restarted() {
         let reports = Cell::new(0);
         let task = supervise("test", || async { panic!("a bug") }, || reports.set(reports.get() + 1));
+
         let _ = tokio::time::timeout(RESTART_DELAY * 3 / 2, task).await;
+
         assert_eq!(reports.get(), 2);
     }
 }

@@ -1,4 +1,4 @@
-//! The cost of a client that does not read.
+//! Tests that a slow or stalled client cannot keep other clients from using the archive server.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,15 +10,16 @@ use tokio::time::timeout;
 
 use crate::pod::history::*;
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// More than the buffers of a connection hold, including those of the kernel.
-const LARGE: u64 = 64 << 20;
+const LARGE_FILE_BYTES: u64 = 64 << 20;
 
-async fn serving(limits: PlainLimits) -> (SocketAddr, tempfile::TempDir) {
+/// Serves a directory with the files `large` and `small`.
+async fn start_server(limits: PlainLimits) -> (SocketAddr, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     std::fs::File::create(dir.path().join("large"))
         .unwrap()
-        .set_len(LARGE)
+        .set_len(LARGE_FILE_BYTES)
         .unwrap();
     std::fs::write(dir.path().join("small"), "small").unwrap();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -33,78 +34,89 @@ async fn serving(limits: PlainLimits) -> (SocketAddr, tempfile::TempDir) {
     (address, dir)
 }
 
-async fn ask(address: SocketAddr, path: &str) -> TcpStream {
+async fn request(address: SocketAddr, path: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = format!("GET /{path} HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
-    // The connection limit may close it before anything is sent.
-    let _ = stream.write_all(request.as_bytes()).await;
+    let head = format!("GET /{path} HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
+    // The connection limit may close the connection before anything is sent.
+    let _ = stream.write_all(head.as_bytes()).await;
     stream
 }
 
-async fn is_served(address: SocketAddr) {
+/// Retries until the server delivers the small file.
+async fn wait_until_served(address: SocketAddr) {
     let served = async {
         loop {
             let mut text = String::new();
-            let _ = ask(address, "small").await.read_to_string(&mut text).await;
+            let _ = request(address, "small").await.read_to_string(&mut text).await;
             if text.ends_with("small") {
                 return;
             }
             tokio::task::yield_now().await;
         }
     };
-    timeout(SOON, served).await.expect("a place");
+    timeout(TIMEOUT, served)
+        .await
+        .expect("the server should have room for another client");
 }
 
-/// Bytes of the large file that arrive before the connection ends.
-async fn rest(mut stream: TcpStream) -> u64 {
+/// Returns the number of bytes that arrive before the connection ends.
+async fn read_to_end(mut stream: TcpStream) -> u64 {
     let read = async {
-        let (mut all, mut some) = (0, vec![0; 1 << 16]);
+        let mut total = 0;
+        let mut buffer = vec![0; 1 << 16];
         loop {
-            match stream.read(&mut some).await {
-                Ok(0) | Err(_) => return all,
-                Ok(length) => all += length as u64,
+            match stream.read(&mut buffer).await {
+                Ok(0) | Err(_) => return total,
+                Ok(length) => total += length as u64,
             }
         }
     };
-    timeout(SOON, read).await.unwrap()
+    timeout(TIMEOUT, read).await.unwrap()
 }
 
 #[tokio::test]
-async fn who_reads_nothing_loses_its_place() {
-    let (address, _dir) = serving(PlainLimits {
+async fn server_disconnects_client_that_stops_reading() {
+    let (address, _dir) = start_server(PlainLimits {
         connections: 1,
         write_timeout: Duration::from_millis(300),
         ..LIMITS
     })
     .await;
-    let silent = ask(address, "large").await;
-    silent.readable().await.unwrap();
-    is_served(address).await;
-    assert!(rest(silent).await < LARGE, "it was not cut off");
+
+    let stalled = request(address, "large").await;
+    stalled.readable().await.unwrap();
+
+    wait_until_served(address).await;
+    assert!(
+        read_to_end(stalled).await < LARGE_FILE_BYTES,
+        "the download was not cut off"
+    );
 }
 
 #[tokio::test]
-async fn a_download_ends_in_the_end() {
-    let (address, _dir) = serving(PlainLimits {
+async fn slow_download_does_not_block_other_clients() {
+    let (address, _dir) = start_server(PlainLimits {
         connections: 1,
         lifetime: Some(Duration::from_secs(1)),
         ..LIMITS
     })
     .await;
-    let mut slow = ask(address, "large").await;
+
+    let mut slow = request(address, "large").await;
     let reading = tokio::spawn(async move {
         let mut pause = tokio::time::interval(Duration::from_millis(20));
-        let mut some = [0; 1024];
-        while let Ok(1..) = slow.read(&mut some).await {
+        let mut buffer = [0; 1024];
+        while let Ok(1..) = slow.read(&mut buffer).await {
             pause.tick().await;
         }
     });
-    is_served(address).await;
+
+    wait_until_served(address).await;
     reading.abort();
 }
 
 #[tokio::test]
-async fn who_reads_gets_all() {
-    let (address, _dir) = serving(LIMITS).await;
-    assert!(rest(ask(address, "large").await).await > LARGE);
+async fn client_that_keeps_reading_receives_the_whole_file() {
+    let (address, _dir) = start_server(LIMITS).await;
+    assert!(read_to_end(request(address, "large").await).await > LARGE_FILE_BYTES);
 }

@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_state_file_is_named() {
+    fn error_for_a_truncated_state_names_the_file() {
         let result = parse_state(INITIAL_STATE, br#"{"currentLedger": "#);
         assert!(matches!(result, Observation::Unknown(message) if message.contains(INITIAL_STATE)));
     }

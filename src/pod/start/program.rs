@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_library_keeps_the_name_by_which_it_is_asked_for() {
+    fn ldd_line_parses_into_library_name_and_path() {
         for (line, expected) in [
             ("\tlinux-vdso.so.1 (0x7f)", None),
             (
@@ -96,19 +96,18 @@ mod tests {
                 Some((LOADER, "/usr/lib/ld.so")),
             ),
         ] {
-            assert_eq!(parse_library_line(line), expected);
+            assert_eq!(parse_library_line(line), expected, "{line}");
         }
     }
 
     #[test]
-    fn a_static_program_understands_the_command_for_a_loader() {
+    fn without_loader_strips_the_dynamic_loader_and_its_flags() {
         let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
-        let executable = words("/a/stellar-operator start exec -- run");
-        for line in ["/a/loader --library-path /a ", ""] {
-            assert_eq!(
-                without_loader(words(&format!("{line}/a/stellar-operator start exec -- run"))),
-                executable
-            );
+        let command = "/a/stellar-operator start exec -- run";
+
+        for prefix in ["/a/loader --library-path /a ", ""] {
+            let stripped = without_loader(words(&format!("{prefix}{command}")));
+            assert_eq!(stripped, words(command), "{prefix:?}");
         }
     }
 }

@@ -1,187 +1,220 @@
-//! What is absent never passes for something that never was.
+//! Tests that files which a backup has lost are reported, and never make it look like a shorter, intact backup.
 
+use super::fixtures::*;
 use super::*;
 
-/// The main history up to 95, where the fork has its first checkpoint, without the files whose paths have one of these
-/// parts.
-async fn without(parts: &[&str]) -> Store {
-    let (copy, mut files) = (Store::new(), MAIN.files(7..=95));
-    files.retain(|path, _| !parts.iter().any(|part| path.contains(part)));
-    copy.put_all(files).await;
-    copy
+/// Returns a backup of `MAIN` up to checkpoint 95 (hex `5f`), without the files whose paths contain one of `patterns`.
+async fn backup_without(patterns: &[&str]) -> Store {
+    let mut files = MAIN.files(7..=95);
+    files.retain(|path, _| !patterns.iter().any(|pattern| path.contains(pattern)));
+    let backup = Store::new();
+    backup.put_all(files).await;
+    backup
 }
 
 #[tokio::test]
-async fn the_root_state_stands_in_for_the_newest_one() {
-    let copy = without(&[&state_path(95)]).await;
-    let verdict = copy.open().verify(true, drop).await.unwrap();
+async fn root_state_replaces_a_lost_newest_state_file() {
+    let backup = backup_without(&[&state_path(95)]).await;
+
+    let verdict = backup.verify_all().await;
     assert_eq!(Vec::from_iter(verdict.damaged_files), [state_path(95)]);
     assert_eq!(verdict.restorable.unwrap().ledger, MAIN.ledger(95));
-    for own in [1, 80, 90].map(|number| MAIN.ledger(number)) {
-        let volume = Store::new();
-        assert_eq!(volume.read(&copy, own).await.unwrap().ledger(), Some(MAIN.ledger(95)));
-        volume.with(&copy).ensure_ends_at(MAIN.ledger(95)).await.unwrap();
-        volume.with(&copy).fetch(MAIN.ledger(95), Some(own)).await.unwrap();
-        volume.assert_is(&MAIN.files(87..=95)).await;
-    }
-    let to = Store::new();
-    to.open().extract(&copy.open(), Some(100)).await.unwrap();
-    to.assert_is(&MAIN.files(87..=95)).await;
 
-    copy.flip(ROOT).await;
-    let error = Store::new().read(&copy, MAIN.ledger(1)).await.unwrap_err();
+    for volume_ledger in [1, 80, 90].map(|number| MAIN.ledger(number)) {
+        let volume = Store::new();
+        let contents = volume.compare_with(&backup, volume_ledger).await.unwrap();
+        assert_eq!(contents.ledger(), Some(MAIN.ledger(95)), "{volume_ledger}");
+        volume
+            .with_backup(&backup)
+            .ensure_ends_at(MAIN.ledger(95))
+            .await
+            .unwrap();
+        volume
+            .with_backup(&backup)
+            .fetch(MAIN.ledger(95), Some(volume_ledger))
+            .await
+            .unwrap();
+        volume.assert_files(&MAIN.files(87..=95)).await;
+    }
+
+    // `backup copy` works too.
+    let target = Store::new();
+    target.open().extract(&backup.open(), Some(100)).await.unwrap();
+    target.assert_files(&MAIN.files(87..=95)).await;
+
+    // Without an intact root state, the lost file is reported.
+    backup.flip_bit(ROOT).await;
+    let error = Store::new().compare_with(&backup, MAIN.ledger(1)).await.unwrap_err();
     assert_eq!(error.culprit().map(String::from), Some(state_path(95)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_end_is_named_and_only_its_own_history_repairs_it() {
-    for (lost, restorable) in [
-        (&["history-0000005f"][..], Some(95)),
-        (&["history/"], Some(95)),
-        (&["history-0000005f", ROOT], Some(87)),
-        (&["0000005f"], Some(87)),
-        (&["0000005f", "00000057"], Some(79)),
-        (&[".json"], None),
+async fn lost_newest_files_are_reported_and_not_repaired_by_a_fork() {
+    for (case, lost, restorable) in [
+        ("newest state", &["history-0000005f"][..], Some(95)),
+        ("all states except the root", &["history/"], Some(95)),
+        ("newest state and root", &["history-0000005f", ROOT], Some(87)),
+        ("newest checkpoint", &["0000005f"], Some(87)),
+        ("two newest checkpoints", &["0000005f", "00000057"], Some(79)),
+        ("all states", &[".json"], None),
     ] {
-        let copy = without(lost).await;
-        let verdict = copy.open().verify(false, drop).await.unwrap();
-        assert!(verdict.end == 95 && !verdict.damaged_files.is_empty(), "{lost:?}");
+        let backup = backup_without(lost).await;
+
+        let verdict = backup.verify_newest().await;
+        assert!(verdict.end == 95 && !verdict.damaged_files.is_empty(), "{case}");
         assert_eq!(
             verdict.restorable.map(|found| found.ledger.number),
             restorable,
-            "{lost:?}"
+            "{case}"
         );
-        let reading = Store::new().read(&copy, MAIN.ledger(1)).await;
-        assert_eq!(reading.is_ok(), restorable == Some(95), "{lost:?}");
+        let comparison = Store::new().compare_with(&backup, MAIN.ledger(1)).await;
+        assert_eq!(comparison.is_ok(), restorable == Some(95), "{case}");
 
-        let before = copy.files().await;
-        assert_eq!(FORK.archive(7..=103).await.upload(&copy).await.ledger, 0, "{lost:?}");
-        copy.assert_is(&before).await;
-        assert_eq!(
-            MAIN.archive(7..=103).await.upload(&copy).await,
-            safe(1, 103),
-            "{lost:?}"
-        );
-        copy.assert_is(&MAIN.files(7..=103)).await;
+        let before = backup.files().await;
+        let progress = FORK.archive(7..=103).await.upload_to(&backup).await;
+        assert_eq!(progress.ledger, 0, "{case}");
+        backup.assert_files(&before).await;
+
+        let progress = MAIN.archive(7..=103).await.upload_to(&backup).await;
+        assert_eq!(progress, backed_up(1..=103), "{case}");
+        backup.assert_files(&MAIN.files(7..=103)).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_interrupted_upload_is_no_damage() {
+async fn interrupted_upload_is_not_reported_as_damage() {
     for writes in 0..8 {
-        let copy = MAIN.archive(63..=71).await;
-        let _ = timeout(time_of(writes), MAIN.archive(63..=79).await.upload(&copy.slow())).await;
-        let verdict = copy.open().verify(true, drop).await.unwrap();
-        assert_eq!(verdict.damaged_files.first(), None, "{writes}");
+        let backup = MAIN.archive(63..=71).await;
+        let volume = MAIN.archive(63..=79).await;
+
+        let _ = timeout(time_for_writes(writes), volume.upload_to(&backup.throttled())).await;
+
+        let verdict = backup.verify_all().await;
+        assert_eq!(verdict.damaged_files.first(), None, "after {writes} writes");
     }
 }
 
 #[tokio::test]
-async fn a_copy_takes_no_earlier_checkpoint_in_place_of_a_lost_one() {
-    let from = without(&[&state_path(79)]).await.open();
-    let error = Store::new().open().extract(&from, Some(85)).await.unwrap_err();
+async fn copy_fails_when_the_requested_checkpoint_is_lost() {
+    let source = backup_without(&[&state_path(79)]).await.open();
+
+    let error = Store::new().open().extract(&source, Some(85)).await.unwrap_err();
+
     assert_eq!(error.culprit().map(String::from), Some(state_path(79)));
 }
 
 #[tokio::test]
-async fn lost_states_do_not_hide_the_oldest_checkpoints() {
-    let copy = without(&[&state_path(7), &state_path(15), &state_path(23)]).await;
-    let verdict = copy.open().verify(true, drop).await.unwrap();
+async fn verify_reports_lost_states_of_the_oldest_checkpoints() {
+    // Nothing shows that checkpoint 7 was ever complete.
+    let backup = backup_without(&[&state_path(7), &state_path(15), &state_path(23)]).await;
+    let verdict = backup.verify_all().await;
     assert_eq!(Vec::from_iter(verdict.damaged_files), [15, 23].map(state_path));
 
-    let copy = Store::new();
-    copy.open()
-        .extract(&MAIN.archive(7..=7).await.open(), None)
-        .await
-        .unwrap();
-    copy.put_all(MAIN.files(15..=95)).await;
-    copy.delete(&state_path(7)).await;
-    let verdict = copy.open().verify(true, drop).await.unwrap();
-    assert_eq!(
-        Vec::from_iter(verdict.damaged_files),
-        [state_path(7)],
-        "the origin names it"
-    );
+    // Here the origin file, which `backup copy` writes, records that the backup began at checkpoint 7.
+    let source = MAIN.archive(7..=7).await.open();
+    let backup = Store::new();
+    backup.open().extract(&source, None).await.unwrap();
+    backup.put_all(MAIN.files(15..=95)).await;
+    backup.delete(&state_path(7)).await;
+    let verdict = backup.verify_all().await;
+    assert_eq!(Vec::from_iter(verdict.damaged_files), [state_path(7)]);
 }
 
 #[tokio::test]
-async fn wrong_transactions_are_named_and_replaced_before_pruning() {
-    for (path, neighbour) in set_paths(95).into_iter().zip(set_paths(87)) {
-        for wrong in [pack(&path, &[]), MAIN.file(&neighbour), FORK.file(&path)] {
-            let (copy, volume) = (MAIN.archive(79..=127).await, MAIN.archive(79..=127).await);
-            copy.put(&path, wrong).await;
-            let verdict = copy.open().verify(true, drop).await.unwrap();
-            assert_eq!(verdict.damaged_files, [path.clone()].into());
-            assert!(volume.with(&copy).is_backed_up(95).await.unwrap());
-            copy.assert_is(&MAIN.files(79..=127)).await;
+async fn wrong_transaction_files_are_reported_and_repaired_before_pruning() {
+    for (path, previous_path) in tx_and_result_paths(95).into_iter().zip(tx_and_result_paths(87)) {
+        for (case, wrong_content) in [
+            ("empty", pack(&path, &[])),
+            ("from the previous checkpoint", MAIN.file(&previous_path)),
+            ("from a fork", FORK.file(&path)),
+        ] {
+            let volume = MAIN.archive(79..=127).await;
+            let backup = MAIN.archive(79..=127).await;
+            backup.put(&path, wrong_content).await;
+
+            assert_eq!(backup.verify_all().await.damaged_files, [path.clone()].into(), "{case}");
+
+            // The check before pruning repairs the backup.
+            assert!(volume.with_backup(&backup).is_backed_up(95).await.unwrap(), "{case}");
+            backup.assert_files(&MAIN.files(79..=127)).await;
         }
     }
 }
 
 #[tokio::test]
-async fn what_headers_cannot_prove_is_named_and_pruned_only_if_it_is_equal() {
+async fn files_with_unknown_header_layout_are_pruned_only_if_identical() {
     for (value_type, is_known) in [(0, true), (1, true), (2, true), (3, true), (4, true), (9, false)] {
-        let history = History::of(Synthetic {
+        let history = History::new(Synthetic {
             value_type,
             ..Synthetic::new(8, 3)
         });
-        let (copy, volume) = (history.archive(7..=7).await, history.archive(7..=7).await);
-        let verdict = copy.open().verify(true, drop).await.unwrap();
-        assert_eq!(
-            (verdict.damaged_files.len(), verdict.unverified_files.len()),
-            (0, if is_known { 0 } else { 4 })
-        );
+        let volume = history.archive(7..=7).await;
+        let backup = history.archive(7..=7).await;
+        let may_prune = async || volume.with_backup(&backup).is_backed_up(7).await.unwrap();
 
-        copy.empty(&checkpoint_path("scp", 7)).await;
-        assert!(
-            volume.with(&copy).is_backed_up(7).await.unwrap(),
-            "votes need not match"
-        );
-        copy.empty(&checkpoint_path("transactions", 7)).await;
-        assert_eq!(volume.with(&copy).is_backed_up(7).await.unwrap(), is_known);
-        copy.delete(&state_path(7)).await;
-        assert_eq!(Store::new().read(&copy, history.ledger(1)).await.is_ok(), is_known);
+        let verdict = backup.verify_all().await;
+        let unverified = if is_known { 0 } else { 4 };
+        assert_eq!(verdict.damaged_files.len(), 0, "type {value_type}");
+        assert_eq!(verdict.unverified_files.len(), unverified, "type {value_type}");
+
+        backup.make_empty(&checkpoint_path("scp", 7)).await;
+        assert!(may_prune().await, "type {value_type}: votes need not match");
+
+        // Only known headers show which side is damaged, and so allow a repair.
+        backup.make_empty(&checkpoint_path("transactions", 7)).await;
+        assert_eq!(may_prune().await, is_known, "type {value_type}");
+
+        // Only known headers can confirm the root state as a replacement.
+        backup.delete(&state_path(7)).await;
+        let comparison = Store::new().compare_with(&backup, history.ledger(1)).await;
+        assert_eq!(comparison.is_ok(), is_known, "type {value_type}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_used_volume_replays_across_a_hole() {
-    // The first copy grows forwards, and the second backwards.
-    for copy in [MAIN.archive(7..=71).await, Store::new()] {
-        let (only, own) = (MAIN.archive(7..=127).await, MAIN.ledger(60));
-        only.cut(&MAIN.bucket(79, 0)).await;
-        assert_eq!(only.upload(&copy).await.uncopied, 1);
-        let offered = Store::new().read(&copy, own).await.unwrap().ledger().unwrap();
-        Store::new().with(&copy).fetch(offered, Some(own)).await.unwrap();
+async fn used_volume_can_restore_across_a_checkpoint_with_a_lost_bucket() {
+    let volume_ledger = MAIN.ledger(60);
+    for (case, backup) in [
+        ("filled forwards", MAIN.archive(7..=71).await),
+        ("filled backwards", Store::new()),
+    ] {
+        let only_source = MAIN.archive(7..=127).await;
+        only_source.truncate(&MAIN.bucket(79, 0)).await;
+        assert_eq!(only_source.upload_to(&backup).await.uncopied, 1, "{case}");
+
+        let contents = Store::new().compare_with(&backup, volume_ledger).await.expect(case);
+        let offered = contents.ledger().expect(case);
+
+        let archives = Store::new().with_backup(&backup);
+        archives.fetch(offered, Some(volume_ledger)).await.expect(case);
     }
 }
 
 #[tokio::test]
-async fn no_restore_is_offered_whose_replay_cannot_end() {
+async fn restore_is_not_offered_when_a_file_to_replay_is_lost() {
     let transactions = |checkpoint| checkpoint_path("transactions", checkpoint);
-    for (end, own, path, needs_other_volume) in [
+
+    for (backup_end, volume_ledger, path, empty_volume_can_restore) in [
         (127, 60, transactions(79), true),
         (127, 60, headers_path(79), true),
         (127, 60, transactions(127), false),
         (63, 1, transactions(23), false),
         (63, 1, state_path(23), false),
     ] {
-        let copy = MAIN.archive(7..=end).await;
-        copy.empty(&path).await;
-        for _ in ["empty", "missing"] {
-            let error = Store::new().read(&copy, MAIN.ledger(own)).await.unwrap_err();
-            assert_eq!(error.culprit().map(String::from).as_ref(), Some(&path));
-            assert_eq!(
-                matches!(error, BackupError::Unreplayable(_)),
-                needs_other_volume,
-                "{path}"
-            );
-            assert_eq!(
-                Store::new().read(&copy, MAIN.ledger(1)).await.is_ok(),
-                needs_other_volume,
-                "{path}"
-            );
-            copy.delete(&path).await;
+        let backup = MAIN.archive(7..=backup_end).await;
+        let compare_at = async |ledger| Store::new().compare_with(&backup, MAIN.ledger(ledger)).await;
+        backup.make_empty(&path).await;
+
+        for damage in ["empty", "missing"] {
+            let case = format!("{damage} {path}");
+            let error = compare_at(volume_ledger).await.expect_err(&case);
+            let is_unreplayable = matches!(error, BackupError::Unreplayable(_));
+
+            assert_eq!(error.culprit().map(String::from).as_ref(), Some(&path), "{case}");
+            assert_eq!(is_unreplayable, empty_volume_can_restore, "{case}");
+            assert_eq!(compare_at(1).await.is_ok(), empty_volume_can_restore, "{case}");
+
+            backup.delete(&path).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Archives with the layout and the hashes of stellar-core's. The benchmark uses them too.
+//! Generates history archives with stellar-core's file layout and valid hashes. The backup benchmark uses them too.
 
 use std::io::Write as _;
 
@@ -11,15 +11,15 @@ pub(crate) const NETWORK: &str = "A ; 2026";
 pub(crate) const ROOT: &str = ".well-known/stellar-history.json";
 const ONE: [u8; 4] = 1_u32.to_be_bytes();
 
-/// Gives one checkpoint after the other. Ledger N closes at second N, and is idle unless N is even.
+/// Generates consecutive checkpoints. Ledger N closes at second N, and has a transaction only if N is even.
 pub(crate) struct Synthetic {
-    /// The ledgers of a checkpoint.
+    /// The number of ledgers in a checkpoint.
     pub(crate) length: u32,
     /// Level N of the bucket list changes with every 4^Nth checkpoint.
     pub(crate) levels: u32,
-    /// It leaves the main history after this ledger.
+    /// The last ledger that this history shares with the main history.
     pub(crate) fork: u32,
-    /// The hash of a further bucket that each checkpoint names.
+    /// The hash of an additional bucket that every checkpoint lists.
     pub(crate) shared: Vec<u8>,
     /// The `StellarValueType` of the headers.
     pub(crate) value_type: u32,
@@ -47,20 +47,28 @@ impl Synthetic {
         let first = self.hashes.len() as u32;
         let last = first | (self.length - 1);
         let side = |ledger: u32| if ledger > self.fork { self.fork } else { 0 };
-        let (mut files, mut levels, mut list) = (Vec::new(), Vec::new(), Vec::new());
+
+        let mut files = Vec::new();
+        let mut levels = Vec::new();
+        let mut level_hashes = Vec::new();
         for level in 0..self.levels {
             let changed = (last - last % (self.length << (2 * level).min(24))) | (self.length - 1);
             let content = format!("level {level} at {changed} of side {}", side(changed)).into_bytes();
             let hash = sha256(&content);
             levels.push(json!({ "curr": hex(&hash), "next": { "state": 0 }, "snap": hex(&self.shared) }));
-            list.extend(sha256(&[&hash[..], &self.shared].concat()));
+            level_hashes.extend(sha256(&[&hash[..], &self.shared].concat()));
             files.push((path("bucket", &hex(&hash)), content));
         }
-        let (mut headers, mut transactions, mut results) = (Vec::new(), Vec::new(), Vec::new());
+
+        let mut headers = Vec::new();
+        let mut transactions = Vec::new();
+        let mut results = Vec::new();
         for number in first..=last {
-            let (ledger, previous) = (number.to_be_bytes(), &self.hashes[number as usize - 1]);
+            let ledger = number.to_be_bytes();
+            let previous = &self.hashes[number as usize - 1];
             let payment = [ledger, side(number).to_be_bytes()].concat();
-            let (set, mut outcome) = ([&previous[..], &payment].concat(), vec![0; 4]);
+            let set = [&previous[..], &payment].concat();
+            let mut outcome = vec![0; 4];
             if number % 2 == 0 {
                 outcome = [&ONE[..], &payment].concat();
                 results.extend(record(&[&ledger, &outcome, &[0; 4]]));
@@ -70,6 +78,7 @@ impl Synthetic {
                     _ => record(&[&ledger, &[0; 36], &ONE, &set]),
                 });
             }
+
             let (value_type, set_hash) = match self.dropped_set_type {
                 Some(value_type) if number % 2 == 1 => (value_type, vec![0; 32]),
                 _ => (self.value_type, sha256(&set)),
@@ -83,7 +92,7 @@ impl Synthetic {
                 &[0; 4],
                 &extension(value_type, number),
                 &sha256(&outcome),
-                &sha256(if number == last { &list } else { &[] }),
+                &sha256(if number == last { &level_hashes } else { &[] }),
                 &number.to_be_bytes(),
                 &[0; 172],
             ]
@@ -92,6 +101,7 @@ impl Synthetic {
             headers.extend(record(&[&hash, &header, &[0; 4]]));
             self.hashes.push(hash);
         }
+
         let name = format!("{last:08x}");
         let votes = format!("votes at {last} of side {}", side(last)).into();
         for (category, content) in [
@@ -124,13 +134,13 @@ fn extension(value_type: u32, close_time: u32) -> Vec<u8> {
     [&value_type.to_be_bytes()[..], &fields].concat()
 }
 
-/// These fields behind their length.
+/// Returns an XDR record: the length, followed by `fields`.
 pub(crate) fn record(fields: &[&[u8]]) -> Vec<u8> {
     let body = fields.concat();
     [&(0x8000_0000 + body.len() as u32).to_be_bytes()[..], &body].concat()
 }
 
-/// The content as a file with this path holds it.
+/// Returns `content` as it is stored at `path`, which means as gzip if the path ends with `.gz`.
 pub(crate) fn pack(path: &str, content: &[u8]) -> Vec<u8> {
     if !path.ends_with(".gz") {
         return content.to_vec();

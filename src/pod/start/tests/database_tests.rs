@@ -5,16 +5,14 @@ use std::fs;
 
 use serde_json::json;
 
-use super::fixtures::{POSTGRES, Pod};
-use crate::core_config::Database;
+use super::database_fixtures::{USER_DATA, postgres, sqlite, sqlite_named_by_secret};
+use super::fixtures::Pod;
 
 /// The marker that is written before `new-db` runs.
 const BEGUN_MARKER: &str = ".database-begun";
 /// The marker of a volume that has been started before.
 const READY_MARKER: &str = ".database-created";
 
-/// The content of the user's files. As `stellar.db`, it is the only content that `offline-info` can open.
-const USER_DATA: &str = "theirs";
 /// As `stellar.db`, this content makes `new-db` fail unless the file has been moved away.
 const BROKEN_DATA: &str = "broken";
 /// As `stellar.db`, this is the only content that `upgrade-db` accepts.
@@ -28,90 +26,6 @@ const NEW_DB_FAILS_EARLY: (&str, &str) = ("EXIT", "2");
 const POD_UID: &str = "POD_UID";
 /// Sets the UID of the pod that the user has allowed to empty the database.
 const CONFIRMED_FOR: &str = "EMPTY_DATABASE";
-
-/// A fake stellar-core that logs its calls. Its `new-db` deletes what that of stellar-core 27.1 deletes.
-const STELLAR_CORE: &str = r#"#!/bin/sh
-echo "$*" >>../calls
-if test "$1" = upgrade-db; then echo SQLite format 3 >stellar-misc.db; exec grep -q old stellar.db; fi
-test "$1" = offline-info && exec grep -q theirs stellar.db
-grep -qs broken stellar.db && exit 3
-test "$EXIT" = 2 && exit 2
-rm -rf buckets ../comment ../state && mkdir buckets && echo genesis >buckets/bucket-0.xdr
-if test -e ../tables; then echo 9 >../tables; else echo "made $EXIT" | tee stellar.db >stellar-misc.db; fi
-exit "$EXIT"
-"#;
-
-/// A fake psql that answers from the files named below.
-const PSQL: &str = r#"#!/bin/sh
-test -e ../down && exit 2
-case $* in
-  *pg_tables*) cat ../tables ;;
-  *obj_description*) test ! -e ../drops && { test ! -e ../comment || cat ../comment; } ;;
-  *historyarchivestate*) test ! -e ../state || cat ../state ;;
-  *COMMENT*) echo "$*" | cut -d "'" -f 2 >../comment ;;
-esac
-"#;
-
-/// Controls the fake PostgreSQL server, whose state is kept in files next to the volume.
-impl Pod {
-    fn set_table_count(&self, count: u32) {
-        self.write("../tables", &count.to_string());
-    }
-
-    fn set_owner_record(&self, text: &str) {
-        self.write("../comment", text);
-    }
-
-    fn owner_record(&self) -> String {
-        self.read("../comment")
-    }
-
-    /// Gives the database a ledger, whose state lists its buckets.
-    fn set_ledger_state(&self, state: &str) {
-        self.write("../state", state);
-    }
-
-    fn stop_postgres(&self) {
-        self.write("../down", "");
-    }
-
-    fn start_postgres(&self) {
-        fs::remove_file(self.path("../down")).unwrap();
-    }
-
-    /// Makes only the query for the owner record fail.
-    fn fail_owner_query(&self) {
-        self.write("../drops", "");
-    }
-}
-
-/// Returns a pod whose volume has `files`. Markers are empty, and all other files contain [`USER_DATA`].
-fn pod(database: Database<'_>, files: &[&str]) -> Pod {
-    let pod = Pod::new(&[("stellar-core", STELLAR_CORE), ("psql", PSQL)]);
-    pod.configure(
-        &json!({ "network": "testnet", "validatorConfig": { "quorumSet": null } }),
-        database,
-    );
-    for file in files {
-        pod.write(file, if file.starts_with(".database") { "" } else { USER_DATA });
-    }
-    pod
-}
-
-pub(super) fn sqlite(files: &[&str]) -> Pod {
-    pod(Database::OnVolume, files)
-}
-
-/// Returns a pod whose SQLite file is `link/core` instead of `stellar.db`.
-fn sqlite_named_by_secret(files: &[&str]) -> Pod {
-    pod(Database::Given("sqlite3://link/core"), files)
-}
-
-pub(super) fn postgres(table_count: u32, files: &[&str]) -> Pod {
-    let pod = pod(POSTGRES, files);
-    pod.set_table_count(table_count);
-    pod
-}
 
 fn wipe_volume(pod: &Pod) {
     fs::remove_dir_all(pod.path("")).unwrap();
@@ -128,19 +42,19 @@ fn assert_kept(pod: &Pod, files: &[&str]) {
 }
 
 #[test]
-fn a_database_is_created_once_beside_files_that_are_no_ledger() {
+fn database_is_created_once_when_volume_has_only_unrelated_files() {
     let others = ["lost+found/a.db", ".snapshot/hourly/stellar.db", "notes.txt"];
     for pod in [sqlite(&others), postgres(0, &others)] {
         pod.write("stellar.db", "");
 
         assert!(pod.starts(), "first successful start");
         assert!(pod.starts(), "restart with the existing database");
-        assert_eq!(pod.calls(""), ["new-db --conf /config/stellar-core.cfg --console"]);
+        assert_eq!(pod.all_calls(), ["new-db --conf /config/stellar-core.cfg --console"]);
     }
 }
 
 #[test]
-fn a_half_created_database_is_created_again() {
+fn half_created_database_is_created_again() {
     for pod in [sqlite(&[]), postgres(0, &[])] {
         assert!(!pod.starts_with(&[NEW_DB_FAILS_LATE]), "first attempt");
         assert!(!pod.starts_with(&[NEW_DB_FAILS_LATE]), "second attempt");
@@ -152,7 +66,7 @@ fn a_half_created_database_is_created_again() {
 }
 
 #[test]
-fn what_an_interrupted_start_may_have_left_is_set_aside() {
+fn leftovers_of_an_interrupted_first_start_are_set_aside() {
     let files = [
         "buckets/bucket-0.xdr",
         "stellar.db",
@@ -164,7 +78,9 @@ fn what_an_interrupted_start_may_have_left_is_set_aside() {
         _ = fs::remove_file(pod.path(READY_MARKER));
         pod.write(BEGUN_MARKER, "");
         files.iter().for_each(|file| pod.write(file, BROKEN_DATA));
+
         assert!(pod.starts());
+
         assert_eq!(pod.read("stellar.db") + &pod.read("stellar.db-wal"), "made 0\n");
         for file in files {
             assert_eq!(pod.read(&format!(".set-aside/{round}/{file}")), BROKEN_DATA, "{file}");
@@ -173,10 +89,12 @@ fn what_an_interrupted_start_may_have_left_is_set_aside() {
 }
 
 #[test]
-fn what_the_search_does_not_find_is_set_aside_on_its_own_mount() {
+fn undetected_leftovers_are_set_aside_on_their_own_mount() {
     let pod = sqlite_named_by_secret(&["../mount/core-wal", "../mount/core-copy", "buckets/.copying/1"]);
     std::os::unix::fs::symlink("../mount", pod.path("link")).unwrap();
+
     assert!(pod.starts());
+
     for file in [
         "link/.set-aside/1/core-wal",
         "link/core-copy",
@@ -187,15 +105,18 @@ fn what_the_search_does_not_find_is_set_aside_on_its_own_mount() {
 }
 
 #[test]
-fn a_failed_start_leaves_nothing_that_mixes_with_a_ledger_copied_later() {
+fn files_of_a_failed_start_do_not_mix_with_a_database_copied_later() {
     let pod = sqlite(&[]);
     assert!(!pod.starts_with(&[NEW_DB_FAILS_LATE]));
+
     pod.write("stellar.db", USER_DATA);
+
+    // The stellar-misc.db of the failed start must not be used with the user's database.
     pod.assert_blocked("stellar-misc.db is missing");
 }
 
 #[test]
-fn a_ledger_in_its_place_is_kept_also_after_an_interrupted_first_start() {
+fn existing_ledger_is_kept_even_after_an_interrupted_first_start() {
     let all = [
         "buckets/bucket-1.xdr",
         "buckets/bucket-2.xdr",
@@ -219,7 +140,7 @@ fn a_ledger_in_its_place_is_kept_also_after_an_interrupted_first_start() {
 }
 
 #[test]
-fn one_bucket_is_of_an_interrupted_start_only_if_postgresql_says_that_it_has_no_ledger() {
+fn single_bucket_is_set_aside_only_once_postgres_confirms_no_ledger() {
     let pod = postgres(9, &["buckets/bucket-1.xdr"]);
     pod.stop_postgres();
     pod.write(BEGUN_MARKER, "");
@@ -232,68 +153,65 @@ fn one_bucket_is_of_an_interrupted_start_only_if_postgresql_says_that_it_has_no_
 }
 
 #[test]
-fn a_ledger_in_another_place_is_kept_and_named() {
+fn misplaced_or_incomplete_ledger_files_block_the_start_and_are_kept() {
     let bucket = "buckets/bucket-1.xdr";
+    let main = "stellar.db";
+    let misc = "stellar-misc.db";
+    let lacks_database = "has buckets/ core.db but lacks the database stellar.db";
+
     for (files, expected_message) in [
-        (
-            &[bucket, "core.db"][..],
-            "has buckets/ core.db but lacks the database stellar.db",
-        ),
+        (&[bucket, "core.db"][..], lacks_database),
         (&[bucket, "core.db", BEGUN_MARKER], "but lacks the database stellar.db"),
         (&["buckets/publishqueue/3f.checkpoint"], "has buckets/ but lacks"),
         (&["core/data/bucket-1.xdr", "core/db"], "has core/ but lacks"),
         (&["it's $(id).sqlite3"], "has it's $(id).sqlite3 but lacks"),
-        (&["stellar-misc.db"], "has stellar-misc.db but lacks"),
+        (&[misc], "has stellar-misc.db but lacks"),
         (&["history/.well-known/stellar-history.json"], "has history/ but lacks"),
-        (
-            &[bucket, "stellar.db", "stellar-misc.db", "node.db", "node.db-wal"],
-            "has node.db-wal from",
-        ),
+        (&[bucket, main, misc, "node.db", "node.db-wal"], "has node.db-wal from"),
         (&["pg/PG_VERSION"], "has pg/ but lacks"),
-        (&[bucket, "stellar.db", "node-misc.db"], "stellar-misc.db is missing"),
-        (&[bucket, "stellar.db", READY_MARKER], "stellar-misc.db is missing"),
-        (
-            &[bucket, "stellar.db", "stellar-misc.db", "node.db-wal"],
-            "has node.db-wal from",
-        ),
-        (
-            &["old/bucket-1.xdr", "stellar.db", "stellar-misc.db"],
-            "buckets in old/",
-        ),
+        (&[bucket, main, "node-misc.db"], "stellar-misc.db is missing"),
+        (&[bucket, main, READY_MARKER], "stellar-misc.db is missing"),
+        (&[bucket, main, misc, "node.db-wal"], "has node.db-wal from"),
+        (&["old/bucket-1.xdr", main, misc], "buckets in old/"),
     ] {
         let pod = sqlite(files);
         pod.assert_blocked(expected_message);
         assert_kept(&pod, files);
     }
+
     let pod = postgres(0, &[bucket]);
     pod.assert_blocked("has buckets/ but the PostgreSQL database is empty");
     assert_kept(&pod, &[bucket]);
 }
 
 #[test]
-fn the_database_of_an_old_release_needs_no_second_file() {
+fn database_of_an_old_stellar_core_starts_without_misc_db() {
     let pod = sqlite(&[]);
     pod.write("stellar.db", OLD_RELEASE_DATA);
+
     assert!(pod.starts());
     assert_kept(&pod, &[]);
 }
 
 #[test]
-fn an_sqlite_file_that_a_secret_names_is_kept() {
+fn sqlite_file_named_by_a_secret_is_kept() {
     let files = ["../mount/core", "../mount/core-misc.db"];
     let pod = sqlite_named_by_secret(&files);
     std::os::unix::fs::symlink("../mount", pod.path("link")).unwrap();
+
     for begun_with in [None, Some(""), Some("link/earlier")] {
         begun_with.inspect(|file| pod.write(BEGUN_MARKER, file));
-        assert!(pod.starts());
-        assert_eq!(pod.calls(""), [] as [&str; 0]);
-        assert_eq!(pod.read("link/core"), USER_DATA);
+
+        assert!(pod.starts(), "{begun_with:?}");
+
+        assert_eq!(pod.all_calls(), [] as [&str; 0], "{begun_with:?}");
+        assert_eq!(pod.read("link/core"), USER_DATA, "{begun_with:?}");
         fs::remove_file(pod.path(READY_MARKER)).unwrap();
     }
 }
 
 #[test]
-fn a_failed_start_does_not_make_the_tables_of_others_ours() {
+fn failed_new_db_does_not_mark_foreign_postgres_tables_as_owned() {
     let confirmed = postgres(12, &[]);
     assert!(!confirmed.starts_with(&[(POD_UID, "first"), (CONFIRMED_FOR, "first"), NEW_DB_FAILS_EARLY]));
     confirmed.assert_blocked("12 tables and is not marked");
@@ -305,24 +223,26 @@ fn a_failed_start_does_not_make_the_tables_of_others_ours() {
 }
 
 #[test]
-fn tables_of_others_go_only_if_a_person_confirms_it_for_this_pod() {
-    for comment in ["", "StellarNode 2"] {
+fn foreign_tables_are_dropped_only_if_the_user_confirms_for_this_pod() {
+    for owner in ["", "StellarNode 2"] {
         let pod = postgres(12, &[BEGUN_MARKER]);
-        pod.set_owner_record(comment);
+        pod.set_owner_record(owner);
+
         pod.assert_blocked(
             "kubectl annotate pod validator-1-0 --namespace stellar --overwrite stellar.org/empty-database=pod",
         );
         assert!(!pod.starts_with(&[(POD_UID, "pod"), (CONFIRMED_FOR, "an earlier pod")]));
         assert_kept(&pod, &[]);
+
         assert!(pod.starts_with(&[(POD_UID, "pod"), (CONFIRMED_FOR, "pod")]));
         wipe_volume(&pod);
-        assert!(pod.starts(), "now it is ours");
+        assert!(pod.starts(), "this node owns the database now");
         assert_eq!(pod.calls("new-db").len(), 2);
     }
 }
 
 #[test]
-fn a_postgresql_that_does_not_answer_is_not_empty_and_holds_only_a_new_volume() {
+fn unreachable_postgres_blocks_a_new_volume_but_not_a_used_one() {
     let new = postgres(0, &[]);
     new.stop_postgres();
     new.assert_blocked("cannot be read");
@@ -333,69 +253,77 @@ fn a_postgresql_that_does_not_answer_is_not_empty_and_holds_only_a_new_volume() 
 }
 
 #[test]
-fn buckets_wait_until_their_postgresql_has_shown_tables() {
+fn volume_with_buckets_is_blocked_until_postgres_shows_tables() {
     let pod = postgres(0, &["buckets/bucket-1.xdr"]);
     pod.stop_postgres();
     pod.assert_blocked("cannot be read");
 
     pod.start_postgres();
     pod.assert_blocked("database is empty");
+
     pod.set_table_count(9);
     assert!(pod.starts());
     assert_kept(&pod, &["buckets/bucket-1.xdr"]);
 }
 
 #[test]
-fn an_empty_postgresql_also_holds_a_volume_that_has_run() {
+fn empty_postgres_blocks_a_used_volume_with_buckets() {
     postgres(0, &["buckets/bucket-1.xdr", READY_MARKER])
         .assert_blocked("has buckets/ but the PostgreSQL database is empty");
 }
 
 #[test]
-fn a_record_that_cannot_be_read_is_not_missing() {
+fn failed_query_for_the_database_owner_blocks_the_start() {
     let pod = postgres(9, &[]);
     pod.fail_owner_query();
     pod.assert_blocked("cannot be read");
 }
 
 #[test]
-fn without_psql_stellar_core_reads_the_database_of_buckets() {
+fn without_psql_start_needs_buckets_and_a_database_core_can_open() {
     let pod = postgres(9, &[]);
     // The exit code of a wrapper that does not find its program.
     pod.install("psql", "#!/bin/sh\nexit 127");
     pod.assert_blocked("has no psql");
+
     pod.write("buckets/bucket-1.xdr", USER_DATA);
     pod.assert_blocked("cannot be read");
+
+    // This file makes the fake `offline-info` succeed.
     pod.write("stellar.db", USER_DATA);
     assert!(pod.starts());
 }
 
 #[test]
-fn a_postgresql_becomes_ours_only_beside_its_buckets() {
-    let [own, other, empty] = ["a", "b", "0"].map(|digit| digit.repeat(64));
-    for (second, is_ours) in [(empty, true), (other, false)] {
-        let pod = postgres(9, &[READY_MARKER, &format!("buckets/bucket-{own}.xdr")]);
-        pod.set_ledger_state(&json!({ "curr": own, "snap": second }).to_string());
-        assert!(pod.starts());
+fn postgres_is_marked_as_owned_only_if_the_volume_has_all_its_buckets() {
+    let [present, missing, empty] = ["a", "b", "0"].map(|digit| digit.repeat(64));
+    for (case, second_bucket, is_owned) in [("all buckets", empty, true), ("a bucket is missing", missing, false)] {
+        let pod = postgres(9, &[READY_MARKER, &format!("buckets/bucket-{present}.xdr")]);
+        pod.set_ledger_state(&json!({ "curr": present, "snap": second_bucket }).to_string());
+        assert!(pod.starts(), "{case}");
+
+        // An empty volume may start only if this node owns the database.
         wipe_volume(&pod);
-        assert_eq!(pod.starts(), is_ours);
+        assert_eq!(pod.starts(), is_owned, "{case}");
     }
 }
 
 #[test]
-fn a_stellar_core_that_is_killed_has_not_found_the_database_broken() {
+fn killed_database_check_blocks_the_start_and_keeps_the_files() {
     let files = ["buckets/bucket-1.xdr", "stellar.db", "stellar-misc.db", BEGUN_MARKER];
     let pod = sqlite(&files);
     pod.install("stellar-core", "#!/bin/sh\nkill -KILL $$");
+
     pod.assert_blocked("checking the database: stellar-core offline-info did not complete");
     assert_kept(&pod, &files);
 }
 
 #[test]
-fn a_failure_names_its_step_and_only_the_last_words_of_stellar_core() {
+fn error_names_the_step_and_quotes_only_the_fatal_log_line() {
     let pod = sqlite(&[]);
     let log = "Root account seed: secret\nx [FATAL] Got an exception: disk is full\nx [FATAL] Please report";
     pod.install("stellar-core", &format!("#!/bin/sh\necho '{log}' >&2; exit 1"));
+
     let expected = "creating the database: stellar-core new-db failed: Got an exception: disk is full";
     assert_eq!(pod.run(&[], |_| true).unwrap_err(), expected);
 }

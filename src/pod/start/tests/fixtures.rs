@@ -1,8 +1,12 @@
-//! A pod whose mounts are in one directory.
+//! A validator's pod whose mounts are all in one temporary directory, and faults to inject into its start.
+//!
+//! Paths are relative to the volume, so `../config` is another mount.
 
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -18,24 +22,23 @@ use crate::pod::start::{Container, Prepare, report_error};
 use crate::pod_messages::{from_text, to_text};
 
 const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
-pub(super) const POSTGRES: Database<'_> = Database::Given("postgresql://host=db");
 
 pub(super) struct Pod {
     directory: TempDir,
-    /// Whether the core container runs next, and not `new-db`.
+    /// Whether the main container runs next, rather than the init container `new-db`.
     pub(super) is_initialised: bool,
 }
 
 impl Pod {
     /// `programs` has the name and the script of each fake.
     pub(super) fn new(programs: &[(&str, &str)]) -> Self {
-        let (directory, is_initialised) = (TempDir::new().unwrap(), false);
+        let directory = TempDir::new().unwrap();
         for part in ["bin", "data", "tmp/.stellar-operator", "dev"] {
             fs::create_dir_all(directory.path().join(part)).unwrap();
         }
         let pod = Self {
             directory,
-            is_initialised,
+            is_initialised: false,
         };
         programs.iter().for_each(|(name, script)| pod.install(name, script));
         pod
@@ -43,7 +46,7 @@ impl Pod {
 
     /// Another pod with the same files.
     pub(super) fn copy(&self) -> Self {
-        let (directory, is_initialised) = (TempDir::new().unwrap(), self.is_initialised);
+        let directory = TempDir::new().unwrap();
         let copied = Command::new("cp")
             .arg("-R")
             .arg(self.path("../."))
@@ -52,18 +55,19 @@ impl Pod {
         assert!(copied.unwrap().success());
         Self {
             directory,
-            is_initialised,
+            is_initialised: self.is_initialised,
         }
     }
 
-    /// Empties the volume in memory, and runs `render-config` again. An `emptyDir` on the disk stays.
+    /// Empties the in-memory config mount, and renders the config again. An `emptyDir` on disk survives.
     pub(super) fn reboot(&mut self) {
         fs::remove_dir_all(self.path("../config")).unwrap();
         self.write("../config/stellar-core.cfg", &self.read("../rendered"));
         self.is_initialised = false;
     }
 
-    /// A child writes the file: that of another test could inherit our descriptor, and keep the program from running.
+    /// Installs a script on the pod's `PATH`. A shell writes the file, because a process that another test starts could
+    /// inherit our open descriptor, and the script could then not be executed.
     pub(super) fn install(&self, name: &str, script: &str) {
         let mut shell = Command::new("sh");
         shell.args(["-c", r#"printf %s "$1" >"$0" && chmod +x "$0""#, name, script]);
@@ -104,11 +108,12 @@ impl Pod {
 
     /// Runs the container once. An error is its termination message.
     ///
-    /// `POD_UID` and `EMPTY_DATABASE` stand for the fields of the pod.
+    /// `POD_UID` and `EMPTY_DATABASE` in `environment` set the pod's UID and its annotation. An operation fails if
+    /// `is_allowed` returns `false`.
     pub(super) fn run(
         &self,
         environment: &[(&str, &str)],
-        gate: impl Fn(Operation) -> bool + Send + Sync + 'static,
+        is_allowed: impl Fn(Operation) -> bool + Send + Sync + 'static,
     ) -> Result<(), String> {
         for (name, file) in [("POD_UID", "uid"), ("EMPTY_DATABASE", "empty-database")] {
             let given = environment.iter().find(|variable| variable.0 == name);
@@ -117,13 +122,15 @@ impl Pod {
                 given.map_or("", |variable| variable.1),
             );
         }
-        let mut host = Host::new(self.directory.path().into(), move |_, call| gate(call));
+
+        let mut host = Host::new(self.directory.path().into(), move |_, call| is_allowed(call));
         let path = format!("{}:/usr/bin:/bin", self.path("../bin").display());
         let all = [("PATH", &*path), ("EXIT", "0")]
             .into_iter()
             .chain(environment.iter().copied());
         host.environment = all.map(|(name, value)| (name.into(), value.into())).collect();
         host.retry_delay = Duration::ZERO;
+
         let container = match self.is_initialised {
             true => Container::Exec {
                 http_port: 0,
@@ -142,7 +149,7 @@ impl Pod {
         })
     }
 
-    /// Whether the container succeeds.
+    /// Runs the container, and returns whether it succeeds.
     pub(super) fn starts(&self) -> bool {
         self.starts_with(&[])
     }
@@ -151,12 +158,12 @@ impl Pod {
         self.run(environment, |_| true).is_ok()
     }
 
-    /// Asserts that the container holds the pod with these words, also when it runs again.
+    /// Asserts that the container fails with a message that contains `expected`, and does so again after a restart.
     #[track_caller]
-    pub(super) fn assert_blocked(&self, words: &str) {
+    pub(super) fn assert_blocked(&self, expected: &str) {
         for _ in 0..2 {
-            let message = self.run(&[("POD_UID", "pod")], |_| true).expect_err(words);
-            assert!(message.contains(words), "{message}");
+            let message = self.run(&[("POD_UID", "pod")], |_| true).expect_err(expected);
+            assert!(message.contains(expected), "expected {expected:?} in: {message}");
         }
     }
 
@@ -170,7 +177,7 @@ impl Pod {
         self.write(&format!("..{HANDOVER}"), &to_text(&handover));
     }
 
-    /// A file of the volume.
+    /// Returns the path of a file on the volume.
     pub(super) fn path(&self, file: &str) -> PathBuf {
         self.directory.path().join("data").join(file)
     }
@@ -184,15 +191,49 @@ impl Pod {
         fs::read_to_string(self.path(file)).unwrap_or_default()
     }
 
-    /// The lines that the fakes have added to the file `calls` beside the volume, and that begin so.
-    pub(super) fn calls(&self, start: &str) -> Vec<String> {
+    /// Returns the arguments of each call that a fake has logged.
+    pub(super) fn all_calls(&self) -> Vec<String> {
+        self.calls("")
+    }
+
+    /// Returns the logged calls whose arguments start with `prefix`.
+    pub(super) fn calls(&self, prefix: &str) -> Vec<String> {
         let calls = self
             .read("../calls")
             .replace(self.directory.path().to_str().unwrap(), "");
         calls
             .lines()
-            .filter(|line| line.starts_with(start))
+            .filter(|line| line.starts_with(prefix))
             .map(str::to_owned)
             .collect()
     }
+}
+
+/// A fault at the write or read with this index, counted from 0.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fault {
+    /// The process is killed after this write.
+    Interrupt(usize),
+    /// Only this write fails.
+    FailedWrite(usize),
+    /// Only this read fails.
+    FailedRead(usize),
+}
+
+/// Runs the container with a fault. Returns `None` if the container ends before it reaches the fault.
+pub(super) fn run_with_fault(pod: &Pod, fault: Fault) -> Option<Result<(), String>> {
+    let (counted, index) = match fault {
+        Fault::Interrupt(index) | Fault::FailedWrite(index) => (Operation::Write, index),
+        Fault::FailedRead(index) => (Operation::Read, index),
+    };
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&calls);
+    let outcome = pod.run(&[("POD_UID", "pod")], move |call| {
+        let before = counter.fetch_add(usize::from(call == counted), Ordering::Relaxed);
+        match fault {
+            Fault::Interrupt(_) => call == Operation::Wait || before <= index,
+            Fault::FailedWrite(_) | Fault::FailedRead(_) => call != counted || before != index,
+        }
+    });
+    (calls.load(Ordering::Relaxed) > index).then_some(outcome)
 }

@@ -1,4 +1,4 @@
-//! An order on its way through the containers, with a reboot of the node after each action.
+//! Tests that a start permit is carried out exactly once, even if the machine reboots at any step of the pod's start.
 
 use std::fs;
 
@@ -7,13 +7,13 @@ use futures::FutureExt as _;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::archive_tests::{OURS, elsewhere, pod};
-use super::fault_tests::{Fault, run_with};
-use super::fixtures::Pod;
+use super::archive_fixtures::{PASSPHRASE, external_archive, pod_with};
+use super::fixtures::{Fault, Pod, run_with_fault};
 use crate::core_config::pod_paths::{CONFIG_FILE, HANDOVER, LEDGER_MARKER, PERMIT_FILE, REPORT_FILE, START_DIR};
 use crate::pod::await_ledger::AwaitLedger;
 
-/// Its ledger and its saved vote are files beside the volume. A task fails without its config.
+/// A fake stellar-core with its last ledger in `../ledger` and its saved vote in `../vote`. `catchup` advances the
+/// ledger and `run` drops the vote, but each fails without its config file.
 const STELLAR_CORE: &str = r#"#!/bin/sh
 read -r own <../ledger
 case $1 in
@@ -24,27 +24,28 @@ esac
 "#;
 
 impl Pod {
-    /// A doubted volume at ledger 63 with a saved vote. Its pod has obeyed an order up to the core container.
-    fn ordered(role: &Value, published: u32, reached: Option<u32>) -> Self {
-        let mut pod = pod(&elsewhere());
+    /// Returns a pod at ledger 63 with the saved vote `old`, whose init containers have accepted a permit with `role`.
+    fn with_permit(role: &Value, archive_end: u32, network_ledger: Option<u32>) -> Self {
+        let mut pod = pod_with(&external_archive());
         pod.install("stellar-core", STELLAR_CORE);
-        pod.publish(published, OURS);
-        pod.holds(63);
+        pod.publish(archive_end, PASSPHRASE);
+        pod.set_ledger(63);
         pod.set_unverified(true);
         pod.write("../vote", "old");
-        pod.order(role, reached);
-        assert!(pod.initialise("pod"));
+        pod.grant_permit(role, network_ledger);
+        assert!(pod.run_init_containers("pod"));
         pod
     }
 
-    /// An order for the ledger that the volume holds now.
-    fn order(&self, role: &Value, reached: Option<u32>) {
-        let order = json!({ "pod": "pod", "ledger": self.read("../ledger") + ":0", "role": role, "reached": reached });
-        self.write(&format!("..{START_DIR}/{PERMIT_FILE}"), &order.to_string());
+    /// Grants a permit for the volume's current ledger. `network_ledger` is the ledger that other voters have reached.
+    fn grant_permit(&self, role: &Value, network_ledger: Option<u32>) {
+        let permit =
+            json!({ "pod": "pod", "ledger": self.read("../ledger") + ":0", "role": role, "reached": network_ledger });
+        self.write(&format!("..{START_DIR}/{PERMIT_FILE}"), &permit.to_string());
     }
 
-    /// Runs `new-db` and `await-ledger`; false if the pod waits for an order.
-    fn initialise(&mut self, uid: &str) -> bool {
+    /// Runs `new-db` and `await-ledger`. Returns `false` if the pod waits for a permit.
+    fn run_init_containers(&mut self, uid: &str) -> bool {
         assert!(self.starts());
         let paths = [
             ("marker", LEDGER_MARKER),
@@ -54,37 +55,40 @@ impl Pod {
             ("report", REPORT_FILE),
         ];
         let paths = paths.map(|(flag, path)| format!("--{flag}={}{path}", self.path("..").display()));
-        let words =
+        let args =
             format!("await-ledger --step=wait --node=stellar/a --pod-uid={uid} --volume=second --cluster-domain=local");
-        let words = words.split(' ').map(str::to_owned).chain(paths);
-        let matches = AwaitLedger::augment_args(clap::Command::new("await-ledger")).try_get_matches_from(words);
-        let waiter = AwaitLedger::from_arg_matches(&matches.unwrap()).unwrap();
-        self.is_initialised = waiter.run_step().now_or_never().map(Result::unwrap).is_some();
+        let args = args.split(' ').map(str::to_owned).chain(paths);
+        let matches = AwaitLedger::augment_args(clap::Command::new("await-ledger")).try_get_matches_from(args);
+        let await_ledger = AwaitLedger::from_arg_matches(&matches.unwrap()).unwrap();
+        self.is_initialised = await_ledger.run_step().now_or_never().map(Result::unwrap).is_some();
         self.is_initialised
     }
 }
 
 #[test]
-fn no_reboot_loses_a_task_or_drops_a_new_vote() {
+fn reboot_neither_loses_a_permit_task_nor_drops_a_new_vote() {
     let runtime = Runtime::new().unwrap();
     let _entered = runtime.enter();
-    for (role, published, reached, next_role, expected) in [
+
+    // `expected` has the last ledger and the saved vote with which stellar-core finally starts.
+    for (role, archive_end, network_ledger, next_role, expected) in [
         (json!("resume"), 63, None, "resume", ["63", ""]),
         (json!({ "restore": "255:0" }), 255, None, "resume", ["255", ""]),
         (json!("start"), 63, Some(290), "start", ["255", "old"]),
     ] {
-        let original = Pod::ordered(&role, published, reached);
+        let original = Pod::with_permit(&role, archive_end, network_ledger);
         for fault in (0..).map(Fault::Interrupt) {
             let mut pod = original.copy();
-            if run_with(&pod, fault).is_none() {
+            if run_with_fault(&pod, fault).is_none() {
                 break;
             }
+
             pod.reboot();
-            if !pod.initialise("pod") {
-                // The operator gets a new report, and answers it.
+            if !pod.run_init_containers("pod") {
+                // The ledger has changed, so the operator gets a new report and grants a new permit.
                 assert_ne!(pod.read("../ledger"), "63", "{role} {fault:?}");
-                pod.order(&json!(next_role), None);
-                assert!(pod.initialise("pod"));
+                pod.grant_permit(&json!(next_role), None);
+                assert!(pod.run_init_containers("pod"));
             }
             assert!(pod.starts());
             assert_eq!(
@@ -93,30 +97,33 @@ fn no_reboot_loses_a_task_or_drops_a_new_vote() {
                 "{role} {fault:?}"
             );
 
+            // A vote that is cast after the start must survive another reboot.
             pod.write("../vote", "new");
             pod.reboot();
-            // A restored volume stays doubted until its next ledger.
-            assert!((pod.initialise("pod") && pod.starts()) || role.get("restore").is_some());
+            // A restored volume stays unverified until its next ledger.
+            assert!((pod.run_init_containers("pod") && pod.starts()) || role.get("restore").is_some());
             assert_eq!(pod.read("../vote"), "new", "{role} {fault:?}");
         }
     }
 }
 
 #[tokio::test]
-async fn the_next_pod_of_an_unfinished_order_waits_for_its_own() {
-    let mut pod = Pod::ordered(&json!("resume"), 63, None);
+async fn new_pod_needs_a_new_permit_when_earlier_tasks_are_unfinished() {
+    let mut pod = Pod::with_permit(&json!("resume"), 63, None);
     pod.reboot();
     fs::remove_file(pod.path(&format!("..{HANDOVER}"))).unwrap();
-    assert!(!pod.initialise("next"));
+
+    assert!(!pod.run_init_containers("next"));
 }
 
 #[tokio::test]
-async fn a_reboot_hides_no_checkpoint_that_voids_the_order() {
-    let mut pod = Pod::ordered(&json!("resume"), 63, None);
-    pod.publish(127, OURS);
+async fn permit_voided_by_a_new_checkpoint_stays_void_after_reboots() {
+    let mut pod = Pod::with_permit(&json!("resume"), 63, None);
+    pod.publish(127, PASSPHRASE);
+
     for _ in 0..2 {
         pod.reboot();
-        assert!(pod.initialise("pod"));
+        assert!(pod.run_init_containers("pod"));
         pod.assert_blocked("another validator has published");
     }
 }
