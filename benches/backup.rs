@@ -1,7 +1,7 @@
-//! What a first backup, a restore and an outage cost, by the age of the network. It needs rclone 1.65 or later, and
-//! 5 GB of disk.
+//! Measures the cost of a first backup, a restore and the upload after an outage, for networks of several ages. It
+//! needs rclone 1.65 or later, and 5 GB of disk.
 //!
-//! The program runs as in a pod, on synthetic archives. A proxy before `rclone serve s3` counts and delays each request.
+//! The program runs as in a pod, on synthetic archives. A proxy for `rclone serve s3` counts and delays each request.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark fails by panicking")]
 
@@ -30,11 +30,11 @@ use tokio::process::{Child, Command};
 
 const LATENCY: Duration = Duration::from_millis(30);
 const TIMEOUT: Duration = Duration::from_secs(900);
-/// The checkpoints of an hour.
-const OUTAGE: u32 = 11;
+/// The number of checkpoints in an outage of one hour.
+const OUTAGE_CHECKPOINTS: u32 = 11;
 const MB: u64 = 1_000_000;
 
-/// Requests, and the bytes of their bodies and answers.
+/// The number of requests that the proxy has forwarded, and the bytes uploaded and downloaded.
 static TRAFFIC: Mutex<(u64, u64)> = Mutex::new((0, 0));
 
 #[derive(Debug)]
@@ -42,7 +42,7 @@ struct Cost {
     requests: u64,
     bytes: u64,
     time: Duration,
-    /// The most anonymous memory of the process. The kernel can drop the pages of its program file.
+    /// The peak anonymous memory of the process. Pages of the executable do not count, as the kernel can drop them.
     kib: u64,
 }
 
@@ -54,39 +54,37 @@ async fn main() {
     println!(
         "| checkpoints | large file | until | requests | seconds | MB moved | MiB of memory |\n|---|---|---|---|---|---|---|"
     );
+
     let mut rows = Vec::new();
     for (checkpoints, megabytes) in [(81, 0), (810, 0), (8100, 0), (81, 1000)] {
         let costs = measure(checkpoints, megabytes).await;
-        for (
-            until,
-            Cost {
-                requests,
-                bytes,
-                time,
-                kib,
-            },
-        ) in ["safe", "restored", "safe after an outage"].into_iter().zip(&costs)
-        {
-            let (seconds, moved, memory) = (time.as_secs_f64(), *bytes as f64 / MB as f64, kib / 1024);
+        for (until, cost) in ["safe", "restored", "safe after an outage"].into_iter().zip(&costs) {
+            let requests = cost.requests;
+            let seconds = cost.time.as_secs_f64();
+            let moved = cost.bytes as f64 / MB as f64;
+            let memory = cost.kib / 1024;
             println!(
                 "| {checkpoints} | {megabytes} MB | {until} | {requests} | {seconds:.1} | {moved:.1} | {memory} |"
             );
             assert!(
-                *bytes < (megabytes + 10) * MB && memory < 64,
+                cost.bytes < (megabytes + 10) * MB && memory < 64,
                 "a file must move once, within 64 MiB"
             );
         }
         rows.push(costs);
     }
+
+    // A network that is 100 times as old may take at most twice as many requests.
     for (young, old) in rows[0].iter().zip(&rows[2]) {
         assert!(old.requests <= 2 * young.requests, "{young:?} {old:?}");
     }
 }
 
-/// The first backup of an archive, the restore from a store that has all of it, and the backup of a further hour.
+/// Measures an archive's first backup, a restore from a complete backup, and the backup of one more hour.
 async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 3] {
     let directory = tempfile::tempdir().unwrap();
-    let (root, archive) = (directory.path(), directory.path().join("store/bucket/whole"));
+    let root = directory.path();
+    let archive = root.join("store/bucket/whole");
     let mut source = source(&archive, checkpoints, megabytes);
     let (last, hash) = publish(&mut source, &archive, checkpoints);
     let (_rclone, store) = serve(&root.join("store")).await;
@@ -102,38 +100,36 @@ async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 3] {
         command.stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap()
     };
 
-    let (address, client) = (
-        free_address().await,
-        Client::builder(TokioExecutor::new()).build_http::<String>(),
-    );
+    let address = free_address().await;
+    let client = Client::builder(TokioExecutor::new()).build_http::<String>();
     let sidecar = || {
         program(&format!(
             "history --dir store/bucket/whole --backup s3://bucket/first --listen {address}"
         ))
     };
-    let is_safe = async |last: u32| {
-        let Ok(answer) = client.get(format!("http://{address}/backup").parse().unwrap()).await else {
+    let is_backed_up = async |last: u32| {
+        let Ok(response) = client.get(format!("http://{address}/backup").parse().unwrap()).await else {
             return false;
         };
-        let body = axum::body::to_bytes(axum::body::Body::new(answer.into_body()), 1024)
+        let body = axum::body::to_bytes(axum::body::Body::new(response.into_body()), 1024)
             .await
             .unwrap();
         serde_json::from_slice::<Value>(&body).unwrap()["ledger"] == last
     };
-    let safe = cost(sidecar(), async |_| is_safe(last).await).await;
+    let first_backup = measure_until(sidecar(), async |_| is_backed_up(last).await).await;
 
     let seed = stellar_strkey::ed25519::PrivateKey([1; 32]).as_unredacted().to_string();
     let config = format!("NETWORK_PASSPHRASE=\"{NETWORK}\"\nNODE_SEED=\"{}\"\n", seed.as_str());
-    let order = json!({ "pod": "1", "role": { "restore": format!("{last}:{hash}") } });
+    let permit = json!({ "pod": "1", "role": { "restore": format!("{last}:{hash}") } });
     write(&root.join("core.cfg"), config.as_bytes());
-    write(&root.join("order.json"), order.to_string().as_bytes());
+    write(&root.join("order.json"), permit.to_string().as_bytes());
     fs::create_dir(root.join("history")).unwrap();
-    let waiter = program(
+    let await_ledger = program(
         "await-ledger --step wait --backup s3://bucket/whole --node stellar/a --pod-uid 1 --cluster-domain cluster.local \
          --config ./core.cfg --marker ./marker --offline-info ./info --order-dir . --report ./report",
     );
-    let restored = cost(waiter, async |waiter| {
-        waiter
+    let restored = measure_until(await_ledger, async |await_ledger| {
+        await_ledger
             .try_wait()
             .unwrap()
             .inspect(|status| assert!(status.success()))
@@ -141,20 +137,27 @@ async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 3] {
     })
     .await;
 
-    let (last, _) = publish(&mut source, &archive, OUTAGE);
-    [safe, restored, cost(sidecar(), async |_| is_safe(last).await).await]
+    let (last, _) = publish(&mut source, &archive, OUTAGE_CHECKPOINTS);
+    [
+        first_backup,
+        restored,
+        measure_until(sidecar(), async |_| is_backed_up(last).await).await,
+    ]
 }
 
-async fn cost(mut process: Child, is_done: impl AsyncFn(&mut Child) -> bool) -> Cost {
-    let (begin, status, mut kib) = (Instant::now(), format!("/proc/{}/status", process.id().unwrap()), 0);
+async fn measure_until(mut process: Child, is_done: impl AsyncFn(&mut Child) -> bool) -> Cost {
+    let start = Instant::now();
+    let status = format!("/proc/{}/status", process.id().unwrap());
+    let mut kib = 0;
     while !is_done(&mut process).await {
-        assert!(begin.elapsed() < TIMEOUT);
+        assert!(start.elapsed() < TIMEOUT);
         let status = fs::read_to_string(&status).unwrap_or_default();
         let resident = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);
         kib = kib.max(resident.map_or(0, |kib| kib.parse().unwrap()));
         tokio::time::sleep(LATENCY).await;
     }
-    let time = begin.elapsed();
+
+    let time = start.elapsed();
     let _ = process.kill().await;
     let (requests, bytes) = std::mem::take(&mut *TRAFFIC.lock().unwrap());
     Cost {
@@ -165,13 +168,14 @@ async fn cost(mut process: Child, is_done: impl AsyncFn(&mut Child) -> bool) -> 
     }
 }
 
-/// It writes the large file, which all checkpoints name.
+/// Returns the generator of an archive. If `megabytes` is not 0, writes a bucket of that size for all its checkpoints.
 fn source(directory: &Path, checkpoints: u32, megabytes: u64) -> Synthetic {
     // A bucket list has two buckets for each power of four of its ledgers.
     let last = checkpoints * 64 - 1;
     let mut source = Synthetic::new(64, last.ilog2());
     if megabytes > 0 {
-        let (block, mut hash) = (vec![1; MB as usize], ring::digest::Context::new(&ring::digest::SHA256));
+        let block = vec![1; MB as usize];
+        let mut hash = ring::digest::Context::new(&ring::digest::SHA256);
         (0..megabytes).for_each(|_| hash.update(&block));
         source.shared = hash.finish().as_ref().to_vec();
         let path = directory.join(synthetic::path("bucket", &hex(&source.shared)));
@@ -203,24 +207,27 @@ async fn free_address() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
 }
 
-/// The store, and the address of its proxy.
+/// Serves `directory` as an object store. Returns the rclone process, and the address of the proxy in front of it.
 async fn serve(directory: &Path) -> (Child, SocketAddr) {
-    let (store, mut command) = (free_address().await, Command::new("rclone"));
+    let store = free_address().await;
+    let mut command = Command::new("rclone");
     command
         .args(["serve", "s3", ".", "--addr", &store.to_string()])
         .current_dir(directory);
     let rclone = command.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     wait_for("rclone", TIMEOUT, async || TcpStream::connect(store).await.ok()).await;
+
     let client = Client::builder(TokioExecutor::new()).build_http();
     let forward = move |mut request: Request| async move {
         let length = |headers: &HeaderMap| headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse::<u64>().ok();
-        let (is_get, sent) = (request.method() == Method::GET, length(request.headers()));
+        let is_get = request.method() == Method::GET;
+        let sent = length(request.headers());
         TRAFFIC.lock().unwrap().0 += 1;
         tokio::time::sleep(LATENCY).await;
         *request.uri_mut() = format!("http://{store}{}", request.uri()).parse().unwrap();
-        let answer = client.request(request).await.map_err(|_| StatusCode::BAD_GATEWAY)?;
-        TRAFFIC.lock().unwrap().1 += if is_get { length(answer.headers()) } else { sent }.unwrap_or(0);
-        Ok::<_, StatusCode>(answer)
+        let response = client.request(request).await.map_err(|_| StatusCode::BAD_GATEWAY)?;
+        TRAFFIC.lock().unwrap().1 += if is_get { length(response.headers()) } else { sent }.unwrap_or(0);
+        Ok::<_, StatusCode>(response)
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let proxy = listener.local_addr().unwrap();

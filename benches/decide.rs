@@ -11,7 +11,7 @@ use groups::{move_one, now, objects, options};
 use stellar_k8s::controller::discovery::decide::make_plan;
 use tikv_jemallocator::Jemalloc;
 
-/// As the program has it.
+/// The same allocator as in the operator.
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
@@ -41,12 +41,13 @@ fn plan(bencher: Bencher<'_, '_>, count: usize) {
     bencher.bench_local(|| make_plan(&observed, &options));
 }
 
-/// A decision that makes a new list.
+/// A plan that writes a new peer list.
 #[divan::bench(args = SIZES, sample_count = 30)]
 fn plan_change(bencher: Bencher<'_, '_>, count: usize) {
     let mut objects = objects(count);
     move_one(&mut objects);
-    let (observed, options) = (objects.observe(now()), options());
+    let observed = objects.observe(now());
+    let options = options();
     assert_eq!(make_plan(&observed, &options).lists.len(), 1);
     bencher.bench_local(|| make_plan(&observed, &options));
 }

@@ -1,6 +1,6 @@
-//! Counts with valgrind what a review costs, from its bytes to the bytes of its answer, and what a cycle of discovery
-//! costs for a group of validators (the first one, one at rest, one after a change): instructions, allocations, and for
-//! reviews the allocated bytes.
+//! Uses valgrind to count the instructions and allocations of admission reviews and of discovery cycles. A review is
+//! counted from request bytes to response bytes, and its allocated bytes are counted too. Three cycles are counted: the
+//! first, one without changes, and one after a change.
 //!
 //! A count does not depend on the load of the machine, so it can have a budget: `benches/budget` has the recorded
 //! counts, and more than 10 % above fails. Each path runs before it is counted, which excludes all that happens once.
@@ -41,16 +41,16 @@ const TOLERANCE: f64 = 0.10;
 /// The sizes of the groups whose cycles are compared. The larger one has a budget.
 const FEW: u64 = 100;
 const MANY: u64 = 1000;
-/// The most growth for ten times the size.
-const MOST_GROWTH_OF_TEN: f64 = 12.0;
-/// The most growth for twice the size: n log n plus a tolerance.
-const MOST_GROWTH: f64 = 2.3;
+/// The maximum growth in cost for ten times the size.
+const MAX_GROWTH_TENFOLD: f64 = 12.0;
+/// The maximum growth in cost for twice the size: n log n plus a tolerance.
+const MAX_GROWTH_TWOFOLD: f64 = 2.3;
 
 /// One path through the rules.
 struct Path {
     name: &'static str,
     body: fn() -> Vec<u8>,
-    ask: fn(&Rules, &[u8]) -> Answer,
+    review: fn(&Rules, &[u8]) -> Answer,
     /// The goal for one review, independent of the budget.
     goal: Option<u64>,
 }
@@ -59,31 +59,31 @@ const PATHS: [Path; 5] = [
     Path {
         name: "mutate-set-4k",
         body: bodies::set_4k,
-        ask: |rules, body| rules.mutate(body),
+        review: |rules, body| rules.mutate(body),
         goal: Some(130_000),
     },
     Path {
         name: "mutate-set-40k",
         body: bodies::set_40k,
-        ask: |rules, body| rules.mutate(body),
+        review: |rules, body| rules.mutate(body),
         goal: None,
     },
     Path {
         name: "validate-set-4k",
         body: bodies::set_4k,
-        ask: |rules, body| rules.validate(body),
+        review: |rules, body| rules.validate(body),
         goal: None,
     },
     Path {
         name: "mutate-node",
         body: || bodies::captured("node-create"),
-        ask: |rules, body| rules.mutate(body),
+        review: |rules, body| rules.mutate(body),
         goal: None,
     },
     Path {
         name: "validate-node",
         body: || bodies::captured("node-create"),
-        ask: |rules, body| rules.validate(body),
+        review: |rules, body| rules.validate(body),
         goal: None,
     },
 ];
@@ -109,7 +109,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The counted reviews.
+/// Runs the reviews that are counted. Like the other `run_` functions, this runs under valgrind.
 fn run_reviews(name: &str, rounds: &str) -> anyhow::Result<()> {
     let path = PATHS.iter().find(|path| path.name == name).context("no such path")?;
     let rules = Rules::new(Arc::new(NoContext));
@@ -117,9 +117,9 @@ fn run_reviews(name: &str, rounds: &str) -> anyhow::Result<()> {
     for _ in 0..rounds.parse()? {
         mark();
         for _ in 0..RUNS {
-            let answer = (path.ask)(&rules, black_box(&body));
-            ensure!(answer.facts.allowed == Some(true), "{name} is not allowed");
-            black_box(answer);
+            let response = (path.review)(&rules, black_box(&body));
+            ensure!(response.facts.allowed == Some(true), "{name} is not allowed");
+            black_box(response);
         }
     }
     mark();
@@ -133,13 +133,13 @@ fn run_worst(name: &str, size: &str) -> anyhow::Result<()> {
         .find(|worst| worst.name == name)
         .context("no such review")?;
     let body = worst::review(&(worst.node)(size.parse()?));
-    let answer = Rules::new(Arc::new(NoContext)).validate(black_box(&body));
-    ensure!(answer.status == 200, "{name} is not answered as a review");
-    println!("{} {}", body.len(), answer.body.len());
+    let response = Rules::new(Arc::new(NoContext)).validate(black_box(&body));
+    ensure!(response.status == 200, "{name} is not answered as a review");
+    println!("{} {}", body.len(), response.body.len());
     Ok(())
 }
 
-/// The counted cycles: objects → snapshot → plan, three times. Making the objects has run both before.
+/// Runs the three counted cycles: objects → snapshot → plan. Building the objects has already warmed up both steps.
 fn run_cycles(size: &str) -> anyhow::Result<()> {
     let mut objects = groups::objects(size.parse()?);
     let options = groups::options();
@@ -163,7 +163,7 @@ fn run_cycles(size: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The parts of three cycles. Before the second nothing has changed, before the third one address.
+/// The parts of the three cycles. Nothing changes before the second cycle, and one address changes before the third.
 const CYCLES: [&str; 6] = [
     "observe",
     "plan",
@@ -214,10 +214,12 @@ fn counts(cycles: &[Cost; 6], worst: &[WorstCost]) -> anyhow::Result<Vec<(String
 
 fn check() -> anyhow::Result<()> {
     let budgets = budgets()?;
-    let (few, many) = (cycles(FEW)?, cycles(MANY)?);
+    let few = cycles(FEW)?;
+    let many = cycles(MANY)?;
     let worst = worst_costs()?;
     let counts = counts(&many, &worst)?;
-    let mut beyond = Vec::new();
+
+    let mut over_budget = Vec::new();
     println!("{:32} {:>10} {:>10} {:>8}", "count", "now", "budget", "change");
     for (name, count) in &counts {
         let budget = *budgets
@@ -225,10 +227,11 @@ fn check() -> anyhow::Result<()> {
             .with_context(|| format!("no budget for {name}: run it with `-- write`"))?;
         let change = *count as f64 / budget as f64 - 1.0;
         if change > TOLERANCE {
-            beyond.push(name.as_str());
+            over_budget.push(name.as_str());
         }
         println!("{name:32} {count:>10} {budget:>10} {:>+7.1}%", change * 100.0);
     }
+
     let goals = PATHS.iter().filter_map(|path| {
         let name = format!("{} instructions", path.name);
         let (_, count) = counts.iter().find(|(counted, _)| *counted == name)?;
@@ -241,6 +244,7 @@ fn check() -> anyhow::Result<()> {
             goal: Goal::AtMost(1.0),
         })
     });
+
     let what = [
         "the first snapshot",
         "the first decision",
@@ -254,33 +258,34 @@ fn check() -> anyhow::Result<()> {
         .zip(few.into_iter().zip(many))
         .map(|(what, (few, many))| {
             let what = format!("{MANY} validators cost more than {FEW}, {what}");
-            growth(what, few.instructions, many.instructions, MOST_GROWTH_OF_TEN)
+            growth(what, few.instructions, many.instructions, MAX_GROWTH_TENFOLD)
         })
         .collect();
     growth.extend(worst.iter().map(WorstCost::growth));
+
     let missed = growth.iter().filter(|row| !row.is_met());
     let missed: Vec<String> = missed.map(|row| row.what.clone()).collect();
     let rows: Vec<Row> = goals.chain(growth).collect();
     goals::show(&rows)?;
     ensure!(missed.is_empty(), "too much growth: {}", missed.join("; "));
     ensure!(
-        beyond.is_empty(),
+        over_budget.is_empty(),
         "more than {:.0} % beyond the budget: {}. Make it cheaper, or explain it in the commit and record it with \
          `cargo bench --profile count --bench instructions -- write`",
         TOLERANCE * 100.0,
-        beyond.join(", ")
+        over_budget.join(", ")
     );
     Ok(())
 }
 
 /// The goal for the growth from a smaller to a larger size.
-fn growth(what: String, small: u64, large: u64, most: f64) -> Row {
+fn growth(what: String, small: u64, large: u64, max_ratio: f64) -> Row {
     Row {
         what,
         measured: grouped(large as f64),
         compared: grouped(small as f64),
         ratio: large as f64 / small as f64,
-        goal: Goal::AtMost(most),
+        goal: Goal::AtMost(max_ratio),
     }
 }
 
@@ -294,7 +299,7 @@ struct WorstCost {
 impl WorstCost {
     fn growth(&self) -> Row {
         let what = format!("twice the size costs more, {}", self.name);
-        growth(what, self.once, self.twice, MOST_GROWTH)
+        growth(what, self.once, self.twice, MAX_GROWTH_TWOFOLD)
     }
 }
 

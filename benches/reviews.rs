@@ -27,13 +27,13 @@ fn body(name: &str) -> Vec<u8> {
     }
 }
 
-fn run(bencher: Bencher<'_, '_>, name: &str, ask: fn(&Rules, &[u8]) -> Answer) {
+fn run(bencher: Bencher<'_, '_>, name: &str, review: fn(&Rules, &[u8]) -> Answer) {
     let rules = Rules::new(Arc::new(NoContext));
     let body = body(name);
-    assert_eq!(ask(&rules, &body).facts.allowed, Some(true), "{name}");
+    assert_eq!(review(&rules, &body).facts.allowed, Some(true), "{name}");
     bencher
         .counter(BytesCount::new(body.len()))
-        .bench_local(|| ask(&rules, &body));
+        .bench_local(|| review(&rules, &body));
 }
 
 #[divan::bench(args = REVIEWS)]

@@ -6,7 +6,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[allow(dead_code, reason = "not every bench has each")]
+#[allow(dead_code, reason = "not every bench uses all of it")]
 pub(crate) mod worst;
 
 use std::fs;
@@ -51,8 +51,8 @@ pub(crate) fn set_4k() -> Vec<u8> {
     text.into_bytes()
 }
 
-/// 40 KB: an update of one with many containers. `set-many-containers-update` with seven more sidecars of eight
-/// settings each; the patch adds an env entry.
+/// 40 KB: an update of a StatefulSet with many containers. `set-many-containers-update` with seven more sidecars of
+/// eight settings each; the patch adds an env entry.
 pub(crate) fn set_40k() -> Vec<u8> {
     let containers: Vec<usize> = (1..=7).collect();
     let settings: Vec<usize> = (1..=8).collect();

@@ -53,16 +53,16 @@ pub(crate) fn allocated_bytes(arguments: &[&str]) -> anyhow::Result<u64> {
     number_after(&valgrind(&options, arguments)?, "Total:")
 }
 
-fn number_after(said: &str, label: &str) -> anyhow::Result<u64> {
-    let found = said.lines().find_map(|line| line.split_once(label));
-    let (_, rest) = found.with_context(|| format!("valgrind counted nothing: {said}"))?;
+fn number_after(output_text: &str, label: &str) -> anyhow::Result<u64> {
+    let found = output_text.lines().find_map(|line| line.split_once(label));
+    let (_, rest) = found.with_context(|| format!("valgrind counted nothing: {output_text}"))?;
     let number = rest.split_whitespace().next().unwrap_or_default();
     Ok(number.replace(',', "").parse()?)
 }
 
-/// Reads a file of callgrind: its sum, and the calls of the functions that allocate.
+/// Reads a callgrind output file: the total instructions, and the number of calls to allocating functions.
 ///
-/// A function has its name only where it comes first: `cfn=(7) malloc`, later `cfn=(7)`. The line after a called
+/// A function is named only at its first mention: `cfn=(7) malloc`, later `cfn=(7)`. The line after a called
 /// function has the number of calls.
 fn cost(text: &str) -> anyhow::Result<Cost> {
     let mut cost = Cost::default();
@@ -111,7 +111,7 @@ fn valgrind(options: &[String], arguments: &[&str]) -> anyhow::Result<String> {
         }
         output => output.context("valgrind")?,
     };
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "valgrind failed: {said}");
-    Ok(said)
+    let output_text = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "valgrind failed: {output_text}");
+    Ok(output_text)
 }

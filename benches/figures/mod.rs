@@ -99,7 +99,7 @@ fn time<'a>(line: &'a str, tree: &mut Vec<&'a str>) -> Option<(String, &'a str)>
 }
 
 #[test]
-fn each_figure_has_its_ratio_to_the_recorded_one() {
+fn comparison_shows_each_ratio_and_marks_large_changes() {
     let result = |ratio: &str, latency: &str, count: &str, median: &str| {
         format!(
             "## Ratios\n\n| | measured | compared with | ratio |\n|---|---|---|---|\n\
@@ -111,10 +111,12 @@ fn each_figure_has_its_ratio_to_the_recorded_one() {
              │  ╰─ 10   1 µs   │ 9 µs   │ {median}   │ 3 µs\n```\n"
         )
     };
+
     let table = compared(
         &result("12.0", "0.25 / 0.50", "1,000", "800 ns"),
         &result("12.0", "0.25 / 1.00", "1,100", "2 µs"),
     );
+
     let rows: Vec<String> = table
         .lines()
         .skip(1)
@@ -132,9 +134,10 @@ fn each_figure_has_its_ratio_to_the_recorded_one() {
 }
 
 #[test]
-fn the_recorded_result_has_figures_of_each_part() {
+fn recorded_result_has_figures_in_every_section() {
     let result = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/benches/results/bench.md")).unwrap();
     let names: Vec<String> = figures(&result).into_iter().map(|(name, _)| name).collect();
+
     for part in [
         "new TLS connections",
         "resident memory",

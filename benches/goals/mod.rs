@@ -9,7 +9,7 @@ const ROWS: &str = "BENCH_ROWS";
 
 /// The bound of a ratio.
 #[derive(Clone, Copy)]
-#[allow(dead_code, reason = "not every bench has each")]
+#[allow(dead_code, reason = "not every bench uses every variant")]
 pub(crate) enum Goal {
     AtLeast(f64),
     AtMost(f64),
@@ -27,7 +27,7 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    #[allow(dead_code, reason = "not every bench asks")]
+    #[allow(dead_code, reason = "not every bench calls it")]
     pub(crate) fn is_met(&self) -> bool {
         match self.goal {
             Goal::AtLeast(bound) => self.ratio >= bound,

@@ -1,4 +1,4 @@
-//! A group of validators at rest, as the API server has it.
+//! Builds the Kubernetes objects of a group of validators in which nothing is left to do.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ fn address(number: usize) -> String {
     format!("10.{}.{}.{}", number / 65_536, number / 256 % 256, number % 256)
 }
 
-fn of_kind<K: DeserializeOwned>(value: Value) -> Arc<K> {
+fn deserialize<K: DeserializeOwned>(value: Value) -> Arc<K> {
     Arc::new(serde_json::from_value(value).unwrap())
 }
 
@@ -110,17 +110,17 @@ pub(crate) fn objects(count: usize) -> Objects {
         });
         set["metadata"]["annotations"][labels::MEMBER] = json!(member.to_string());
         objects.nodes.push(Arc::new(guarded));
-        objects.stateful_sets.push(of_kind::<StatefulSet>(set.clone()));
+        objects.stateful_sets.push(deserialize::<StatefulSet>(set.clone()));
         sets.push(set);
     }
     // First build them without reports, to get the list that they have loaded.
     objects.pods = (0..count)
-        .map(|number| of_kind::<Pod>(pod(&sets[number], number, &Report::of_nothing())))
+        .map(|number| deserialize::<Pod>(pod(&sets[number], number, &Report::of_nothing())))
         .collect();
     let plan = make_plan(&objects.observe(now()), &options());
     let write = &plan.lists[0];
     let list = PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap();
-    objects.lists = vec![of_kind::<ConfigMap>(json!({
+    objects.lists = vec![deserialize::<ConfigMap>(json!({
         "metadata": {
             "name": write.id.name, "namespace": NAMESPACE, "uid": "list", "resourceVersion": "1",
             "labels": { labels::MANAGED_BY: labels::OPERATOR, labels::NETWORK: write.network.short_hash() },
@@ -135,7 +135,7 @@ pub(crate) fn objects(count: usize) -> Objects {
                 version: Some(list.version),
                 peers: None,
             };
-            of_kind::<Pod>(pod(&sets[number], number, &report))
+            deserialize::<Pod>(pod(&sets[number], number, &report))
         })
         .collect();
     objects.known = Arc::default();

@@ -1,5 +1,4 @@
-//! The contest: all servers run, and each is loaded one after the other, at full speed, at a steady rate and with new
-//! connections.
+//! Starts all servers, and puts each in turn under three loads: full speed, a steady rate, and new connections.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +13,7 @@ use stellar_k8s::util::clock;
 
 use crate::bodies;
 use crate::client::Trust;
-use crate::oha::{Load, Oha, Seen};
+use crate::oha::{Load, Measurements, Oha};
 use crate::server::{Cores, Server, mutated};
 use crate::servers::Kind;
 
@@ -26,7 +25,7 @@ pub(crate) struct Contest {
 }
 
 /// The measurements of one server under one load, round by round.
-pub(crate) type Rounds = Vec<Seen>;
+pub(crate) type Rounds = Vec<Measurements>;
 
 /// The measurements of one server.
 #[derive(Debug)]
@@ -62,9 +61,9 @@ impl Contest {
         let servers = Kind::ALL.map(|kind| Server::start(kind, cores.server, directory.path(), &go));
         let mut servers = servers.into_iter().collect::<Result<Vec<_>, _>>()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(same_work(&mut servers, &authority, &body))?;
+        runtime.block_on(ensure_same_mutation(&mut servers, &authority, &body))?;
 
-        let mut figures = self.ask_all(&oha, &servers, directory.path())?;
+        let mut figures = self.load_all(&oha, &servers, directory.path())?;
         for (figures, server) in figures.iter_mut().zip(&servers) {
             figures.resident = server.resident()?;
         }
@@ -75,7 +74,7 @@ impl Contest {
         })
     }
 
-    fn ask_all(self, oha: &Oha, servers: &[Server], directory: &Path) -> anyhow::Result<Vec<Figures>> {
+    fn load_all(self, oha: &Oha, servers: &[Server], directory: &Path) -> anyhow::Result<Vec<Figures>> {
         let mut figures = Kind::ALL.map(|kind| Figures {
             kind,
             full_speed: Rounds::new(),
@@ -88,15 +87,15 @@ impl Contest {
             let seconds = if round == 0 { 1 } else { self.seconds };
             for (server, figures) in servers.iter().zip(&mut figures) {
                 eprintln!("round {round} of {}: {}", self.rounds, server.kind.title());
-                let full_speed = oha.ask(server, Load::FullSpeed, seconds, directory)?;
+                let full_speed = oha.run(server, Load::FullSpeed, seconds, directory)?;
                 if round == 0 {
                     continue;
                 }
                 figures.full_speed.push(full_speed);
-                figures.steady.push(oha.ask(server, Load::Steady, seconds, directory)?);
+                figures.steady.push(oha.run(server, Load::Steady, seconds, directory)?);
                 figures
                     .connections
-                    .push(oha.ask(server, Load::NewConnections, seconds.div_ceil(2), directory)?);
+                    .push(oha.run(server, Load::NewConnections, seconds.div_ceil(2), directory)?);
             }
         }
         Ok(figures.into())
@@ -133,16 +132,16 @@ pub(crate) fn certificates(directory: &Path) -> anyhow::Result<Pair> {
 }
 
 /// Asserts that every mutating server makes the same object from the review.
-async fn same_work(servers: &mut [Server], authority: &Pair, body: &[u8]) -> anyhow::Result<()> {
+async fn ensure_same_mutation(servers: &mut [Server], authority: &Pair, body: &[u8]) -> anyhow::Result<()> {
     let trust = Trust::new(&authority.certificate.pem);
     let mut expected = None;
     for server in servers {
-        let answer = server.first_answer(&trust, body).await?;
+        let response = server.first_response(&trust, body).await?;
         if server.kind == Kind::Echo {
-            ensure!(answer.body.as_bytes() == body, "the echo is another body");
+            ensure!(response.body.as_bytes() == body, "the echo is another body");
             continue;
         }
-        let object = mutated(body, &answer).with_context(|| server.kind.title())?;
+        let object = mutated(body, &response).with_context(|| server.kind.title())?;
         let expected = expected.get_or_insert_with(|| object.clone());
         ensure!(object == *expected, "{} makes another object", server.kind.title());
     }

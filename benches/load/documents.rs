@@ -1,4 +1,4 @@
-//! TOML texts that build much from few bytes, for `make hostile`.
+//! Short TOML documents that take much memory to parse, for `make hostile`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

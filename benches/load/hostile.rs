@@ -26,11 +26,11 @@ use crate::documents;
 use crate::goals::{self, Goal, Row};
 
 /// `resources.limits.memory` of manifests/base/deployment.yaml.
-const LIMIT: u64 = 256 << 20;
+const MEMORY_LIMIT: u64 = 256 << 20;
 /// Time limit for a review.
-const IN_TIME: Duration = Duration::from_secs(2);
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit for a probe: the kubelet's default.
-const PROBE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The address of the hostile client; the honest client has 127.0.0.1.
 const HOSTILE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
@@ -47,7 +47,7 @@ enum Act {
     /// Sends one tiny request and then stays idle.
     Idle,
     /// Sends this body without its last byte.
-    Unended(usize),
+    IncompleteBody(usize),
     /// Sends a review again after each answer.
     Review(fn() -> Vec<u8>),
     /// Sends another random review after each answer.
@@ -74,17 +74,17 @@ const ATTACKS: [Attack; 11] = [
     Attack {
         name: "80 bodies of 64 KiB less a byte",
         connections: 80,
-        act: Act::Unended(64 << 10),
+        act: Act::IncompleteBody(64 << 10),
     },
     Attack {
         name: "6 bodies of 4 MiB less a byte",
         connections: 6,
-        act: Act::Unended(4 << 20),
+        act: Act::IncompleteBody(4 << 20),
     },
     Attack {
         name: "dearest reviews of 64 KB, 8 at once",
         connections: 8,
-        act: Act::Review(dear),
+        act: Act::Review(expensive_review),
     },
     Attack {
         name: "reviews of 1 MiB that are all values, 8 at once",
@@ -118,24 +118,24 @@ const ATTACKS: [Attack; 11] = [
     },
 ];
 
-fn named(name: &str, size: usize) -> Vec<u8> {
+fn worst_review(name: &str, size: usize) -> Vec<u8> {
     let kind = worst::WORST.iter().find(|kind| kind.name == name);
-    worst::review(&(kind.expect("it is there").node)(size))
+    worst::review(&(kind.expect("a name from WORST").node)(size))
 }
 
-fn dear() -> Vec<u8> {
-    named("quorum-domains", 160)
+fn expensive_review() -> Vec<u8> {
+    worst_review("quorum-domains", 160)
 }
 
 fn sidecars() -> Vec<u8> {
-    let mut review: Value = serde_json::from_slice(&named("empty-sidecars", 19_900)).expect("JSON");
+    let mut review: Value = serde_json::from_slice(&worst_review("empty-sidecars", 19_900)).expect("JSON");
     review["request"]["operation"] = json!("CREATE");
     review["request"]["oldObject"] = Value::Null;
     review.to_string().into_bytes()
 }
 
 fn many_values() -> Vec<u8> {
-    let mut review: Value = serde_json::from_slice(&named("empty-sidecars", 1)).expect("JSON");
+    let mut review: Value = serde_json::from_slice(&worst_review("empty-sidecars", 1)).expect("JSON");
     for object in ["object", "oldObject"] {
         review["request"][object]["spec"]["env"] = (0..9_900).map(|_| json!({"": 0})).collect();
         review["request"][object]["spec"]["more"] = json!("a".repeat(400_000));
@@ -146,7 +146,7 @@ fn many_values() -> Vec<u8> {
 
 /// The measurements of the honest client.
 #[derive(Default)]
-struct Seen {
+struct Measurements {
     reviews: Count,
     probes: Count,
 }
@@ -186,10 +186,15 @@ pub(crate) fn run(seconds: u32) -> anyhow::Result<()> {
          |---|---|---|---|---|---|"
     );
     for attack in &ATTACKS {
-        let server = Guarded::start(directory.path())?;
-        let seen = runtime.block_on(meet(&server, attack, &trust, Duration::from_secs(seconds.into())))?;
+        let server = ConfinedServer::start(directory.path())?;
+        let measured = runtime.block_on(measure_under_attack(
+            &server,
+            attack,
+            &trust,
+            Duration::from_secs(seconds.into()),
+        ))?;
         let peak = server.peak()?;
-        let Seen { reviews, probes } = &seen;
+        let Measurements { reviews, probes } = &measured;
         println!(
             "| {} | {} of {} | {} ms | {} of {} | {} ms | {} MiB |",
             attack.name,
@@ -219,7 +224,7 @@ pub(crate) fn run(seconds: u32) -> anyhow::Result<()> {
         row(
             "peak memory, MiB, of its limit",
             (peak >> 20) as f64,
-            (LIMIT >> 20) as f64,
+            (MEMORY_LIMIT >> 20) as f64,
             Goal::Below(0.9),
         );
     }
@@ -229,20 +234,26 @@ pub(crate) fn run(seconds: u32) -> anyhow::Result<()> {
 }
 
 /// Runs both clients against the server.
-async fn meet(server: &Guarded, attack: &Attack, trust: &Trust, time: Duration) -> anyhow::Result<Seen> {
-    let begin = Instant::now();
+async fn measure_under_attack(
+    server: &ConfinedServer,
+    attack: &Attack,
+    trust: &Trust,
+    time: Duration,
+) -> anyhow::Result<Measurements> {
+    let start = Instant::now();
     while Client::connect(server.webhook, trust).await.is_err() {
-        ensure!(begin.elapsed() < IN_TIME * 10, "the server does not answer");
+        ensure!(start.elapsed() < REVIEW_TIMEOUT * 10, "the server does not answer");
         sleep(Duration::from_millis(50)).await;
     }
-    let mut crowd = JoinSet::new();
+
+    let mut hostile_clients = JoinSet::new();
     for _ in 0..attack.connections {
         let (attack, trust) = (*attack, trust.clone());
         let target = match attack.act {
             Act::Probes => server.probes,
             _ => server.webhook,
         };
-        crowd.spawn(async move {
+        hostile_clients.spawn(async move {
             loop {
                 let _ = act(attack.act, target, &trust).await;
                 // A client that is disconnected reconnects.
@@ -251,37 +262,44 @@ async fn meet(server: &Guarded, attack: &Attack, trust: &Trust, time: Duration) 
         });
     }
     sleep(time / 4).await;
-    let mut seen = Seen::default();
+
+    let mut measured = Measurements::default();
     let review = post("/mutate", &bodies::set_4k());
-    let mut kept = None;
+    let mut connection = None;
     let end = Instant::now() + time;
     while Instant::now() < end {
-        let begin = Instant::now();
-        let answered = timeout(IN_TIME, honest(&mut kept, server.webhook, trust, &review)).await;
-        seen.reviews.add(answered.is_ok().then(|| begin.elapsed()));
-        let begin = Instant::now();
-        let answered = timeout(PROBE, probe(server.probes)).await;
-        seen.probes.add(matches!(answered, Ok(Ok(()))).then(|| begin.elapsed()));
+        let start = Instant::now();
+        let result = timeout(
+            REVIEW_TIMEOUT,
+            send_honest_review(&mut connection, server.webhook, trust, &review),
+        )
+        .await;
+        measured.reviews.add(result.is_ok().then(|| start.elapsed()));
+        let start = Instant::now();
+        let result = timeout(PROBE_TIMEOUT, probe(server.probes)).await;
+        measured
+            .probes
+            .add(matches!(result, Ok(Ok(()))).then(|| start.elapsed()));
         sleep(Duration::from_millis(50)).await;
     }
-    crowd.shutdown().await;
-    Ok(seen)
+    hostile_clients.shutdown().await;
+    Ok(measured)
 }
 
 /// Sends a review as an API server does: on its open connection, or on a new one if that was closed.
-async fn honest(kept: &mut Option<Client>, address: SocketAddr, trust: &Trust, review: &[u8]) {
+async fn send_honest_review(connection: &mut Option<Client>, address: SocketAddr, trust: &Trust, review: &[u8]) {
     loop {
-        let asked = async {
-            let mut client = match kept.take() {
+        let attempt = async {
+            let mut client = match connection.take() {
                 Some(client) => client,
                 None => Client::connect(address, trust).await?,
             };
             client.send(review).await?;
             let response = client.response().await?;
-            *kept = Some(client);
+            *connection = Some(client);
             io::Result::Ok(response)
         };
-        match asked.await {
+        match attempt.await {
             Ok(response) if response.status == 200 => return,
             _ => sleep(Duration::from_millis(10)).await,
         }
@@ -316,7 +334,7 @@ async fn act(act: Act, target: SocketAddr, trust: &Trust) -> io::Result<()> {
             client.post("/mutate", b"{}").await?;
             client.stream.read_to_end(&mut Vec::new()).await?;
         }
-        Act::Unended(length) => {
+        Act::IncompleteBody(length) => {
             let body = post("/mutate", &vec![b' '; length]);
             client.send(&body[..body.len() - 1]).await?;
             client.stream.read_to_end(&mut Vec::new()).await?;
@@ -324,12 +342,12 @@ async fn act(act: Act, target: SocketAddr, trust: &Trust) -> io::Result<()> {
         Act::Review(body) => {
             let body = post("/validate", &body());
             loop {
-                answered(&mut client, &body).await?;
+                send_and_time(&mut client, &body).await?;
             }
         }
         Act::Fuzz => loop {
             let body = post("/validate", &documents::review(&documents::random()));
-            answered(&mut client, &body).await?;
+            send_and_time(&mut client, &body).await?;
         },
         Act::Unread(body) => {
             let body = post("/validate", &body());
@@ -345,28 +363,28 @@ async fn act(act: Act, target: SocketAddr, trust: &Trust) -> io::Result<()> {
 /// The longest wait of a hostile client for an answer, in milliseconds.
 static SLOWEST: AtomicU64 = AtomicU64::new(0);
 
-async fn answered(client: &mut Client, request: &[u8]) -> io::Result<()> {
-    let begin = Instant::now();
+async fn send_and_time(client: &mut Client, request: &[u8]) -> io::Result<()> {
+    let start = Instant::now();
     client.send(request).await?;
     client.response().await?;
-    SLOWEST.fetch_max(begin.elapsed().as_millis() as u64, Ordering::Relaxed);
+    SLOWEST.fetch_max(start.elapsed().as_millis() as u64, Ordering::Relaxed);
     Ok(())
 }
 
 /// A server in its own cgroup; dropping the value removes both.
-struct Guarded {
+struct ConfinedServer {
     webhook: SocketAddr,
     probes: SocketAddr,
     group: PathBuf,
     process: Child,
 }
 
-impl Guarded {
+impl ConfinedServer {
     fn start(certificates: &Path) -> anyhow::Result<Self> {
         let group = Path::new("/sys/fs/cgroup/memory").join(format!("stellar-hostile-{}", std::process::id()));
         fs::create_dir_all(&group)
-            .with_context(|| format!("{}: it needs cgroup v1 and the right to make one", group.display()))?;
-        fs::write(group.join("memory.limit_in_bytes"), LIMIT.to_string())?;
+            .with_context(|| format!("{}: needs cgroup v1 and the right to create a cgroup", group.display()))?;
+        fs::write(group.join("memory.limit_in_bytes"), MEMORY_LIMIT.to_string())?;
         let ports = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
         let [webhook, probes] = ports.map(|listener| listener.local_addr());
         let (webhook, probes) = (webhook?, probes?);
@@ -395,7 +413,7 @@ impl Guarded {
     }
 }
 
-impl Drop for Guarded {
+impl Drop for ConfinedServer {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();

@@ -10,14 +10,14 @@
     clippy::unwrap_used,
     clippy::expect_used,
     missing_docs,
-    reason = "it fails by panicking"
+    reason = "a benchmark fails by panicking"
 )]
 
 #[path = "../bodies/mod.rs"]
-#[allow(dead_code, reason = "one of them is sent")]
+#[allow(dead_code, reason = "this bench uses only some of the reviews")]
 mod bodies;
 #[path = "../../tests/local/https/client.rs"]
-#[allow(dead_code, reason = "it serves the tests")]
+#[allow(dead_code, reason = "the tests use the rest")]
 mod client;
 #[path = "../goals/mod.rs"]
 mod goals;
@@ -44,7 +44,7 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-fn number(variable: &str, default: u32) -> u32 {
+fn env_number(variable: &str, default: u32) -> u32 {
     env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }
 
@@ -66,12 +66,12 @@ fn start() -> anyhow::Result<()> {
                 Path::new(certificates),
             )
         }
-        ["hostile", ..] => hostile::run(number("HOSTILE_SECONDS", 8)),
+        ["hostile", ..] => hostile::run(env_number("HOSTILE_SECONDS", 8)),
         // cargo bench passes `--bench`; cargo test also runs this program, without it.
         ["--bench"] => {
             let contest = Contest {
-                seconds: number("LOAD_SECONDS", 5),
-                rounds: number("LOAD_ROUNDS", 3),
+                seconds: env_number("LOAD_SECONDS", 5),
+                rounds: env_number("LOAD_ROUNDS", 3),
             };
             table::show(&contest.run()?)
         }

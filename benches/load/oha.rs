@@ -45,7 +45,7 @@ pub(crate) struct Oha {
 
 /// The measurements during one load.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct Measurements {
     pub(crate) requests: f64,
     pub(crate) seconds: f64,
     /// The latency in milliseconds.
@@ -53,7 +53,7 @@ pub(crate) struct Seen {
     pub(crate) p99: f64,
     /// The CPU time of the server in seconds.
     pub(crate) cpu: f64,
-    /// How often the server went to sleep. One that is faster than its client pays for each sleep with CPU time.
+    /// How often the server went to sleep. A server that outpaces its client pays for each sleep with CPU time.
     pub(crate) sleeps: f64,
 }
 
@@ -79,7 +79,13 @@ struct Percentiles {
 
 impl Oha {
     /// Loads a server for this many seconds.
-    pub(crate) fn ask(&self, server: &Server, load: Load, seconds: u32, directory: &Path) -> anyhow::Result<Seen> {
+    pub(crate) fn run(
+        &self,
+        server: &Server,
+        load: Load,
+        seconds: u32,
+        directory: &Path,
+    ) -> anyhow::Result<Measurements> {
         let mut command = on_core(self.core, &self.program);
         command
             .args([
@@ -105,19 +111,23 @@ impl Oha {
             command.args(["-q", &STEADY_RATE.to_string(), "--latency-correction"]);
         }
         command.arg(format!("https://{}/{path}", server.address));
-        let (cpu, sleeps) = (server.cpu()?, server.sleeps()?);
+
+        let cpu_before = server.cpu()?;
+        let sleeps_before = server.sleeps()?;
         let output = command.stderr(Stdio::inherit()).output().context("oha")?;
-        let (cpu, sleeps) = (server.cpu()? - cpu, server.sleeps()? - sleeps);
+        let cpu = server.cpu()? - cpu_before;
+        let sleeps = server.sleeps()? - sleeps_before;
+
         ensure!(output.status.success(), "oha failed: {}", output.status);
         let report: Report = serde_json::from_slice(&output.stdout).context("the report of oha")?;
         report
-            .seen(load.status(), cpu, sleeps)
+            .into_measurements(load.status(), cpu, sleeps)
             .with_context(|| format!("{}, {load:?}", server.kind.title()))
     }
 }
 
 impl Report {
-    fn seen(self, status: &str, cpu: f64, sleeps: f64) -> anyhow::Result<Seen> {
+    fn into_measurements(self, status: &str, cpu: f64, sleeps: f64) -> anyhow::Result<Measurements> {
         let Self {
             summary,
             latency_percentiles,
@@ -128,7 +138,7 @@ impl Report {
         errors.remove("aborted due to deadline");
         ensure!(errors.is_empty(), "failed requests: {errors:?}");
         ensure!(codes.keys().eq([status]), "answers of other kinds: {codes:?}");
-        Ok(Seen {
+        Ok(Measurements {
             requests: codes[status] as f64,
             seconds: summary.total,
             p50: latency_percentiles.p50 * 1e3,
@@ -139,7 +149,7 @@ impl Report {
     }
 }
 
-impl Seen {
+impl Measurements {
     /// Requests per second.
     pub(crate) fn rate(&self) -> f64 {
         self.requests / self.seconds

@@ -17,7 +17,7 @@ use crate::servers::Kind;
 /// Ticks per second of Linux's CPU times.
 const TICKS: f64 = 100.0;
 /// Time limit for the first answer of a server.
-const START: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The two cores that a contest needs.
 #[derive(Clone, Copy, Debug)]
@@ -83,17 +83,17 @@ impl Server {
     }
 
     /// Sends requests until the first answer.
-    pub(crate) async fn first_answer(&mut self, trust: &Trust, body: &[u8]) -> anyhow::Result<Response> {
-        let begin = tokio::time::Instant::now();
+    pub(crate) async fn first_response(&mut self, trust: &Trust, body: &[u8]) -> anyhow::Result<Response> {
+        let start = tokio::time::Instant::now();
         loop {
-            let asked = match Client::connect(self.address, trust).await {
+            let result = match Client::connect(self.address, trust).await {
                 Ok(mut client) => client.post("/mutate", body).await,
                 Err(error) => Err(error),
             };
-            match asked {
-                Ok(answer) => return Ok(answer),
+            match result {
+                Ok(response) => return Ok(response),
                 Err(error) => ensure!(
-                    begin.elapsed() < START,
+                    start.elapsed() < START_TIMEOUT,
                     "{} does not answer: {error}",
                     self.kind.title()
                 ),
@@ -153,11 +153,11 @@ impl Drop for Server {
 }
 
 /// The object of a review after the answer's patch, to verify that all servers do the same work.
-pub(crate) fn mutated(review: &[u8], answer: &Response) -> anyhow::Result<Value> {
-    ensure!(answer.status == 200, "status {}: {}", answer.status, answer.body);
+pub(crate) fn mutated(review: &[u8], response: &Response) -> anyhow::Result<Value> {
+    ensure!(response.status == 200, "status {}: {}", response.status, response.body);
     let review: Value = serde_json::from_slice(review)?;
-    let answer: Value = serde_json::from_str(&answer.body)?;
-    let patch = match &answer["response"]["patch"] {
+    let response: Value = serde_json::from_str(&response.body)?;
+    let patch = match &response["response"]["patch"] {
         Value::String(text) => STANDARD.decode(text)?,
         // kube's types write it as a list of bytes (kube-rs/kube#1781).
         list => serde_json::from_value(list.clone())?,

@@ -96,15 +96,15 @@ pub(crate) fn serve(
             tokio::spawn(serve_plain(listen(probes)?, routes, axum_server::Handle::new()));
         }
         match kind {
-            Kind::Ours => ours(listener, &chain, &key, metrics).await,
-            Kind::Echo => other(listener, &chain, &key, post(echo)).await,
-            Kind::Plain => other(listener, &chain, &key, post(plainly)).await,
-            Kind::Go => bail!("that one is a program of its own"),
+            Kind::Ours => serve_operator(listener, &chain, &key, metrics).await,
+            Kind::Echo => serve_with_axum(listener, &chain, &key, post(echo)).await,
+            Kind::Plain => serve_with_axum(listener, &chain, &key, post(mutate_with_kube)).await,
+            Kind::Go => bail!("the Go server is a separate program"),
         }
     })
 }
 
-async fn ours(listener: TcpListener, chain: &str, key: &str, metrics: Arc<Metrics>) -> anyhow::Result<()> {
+async fn serve_operator(listener: TcpListener, chain: &str, key: &str, metrics: Arc<Metrics>) -> anyhow::Result<()> {
     let serving = Serving::default();
     serving.offer(chain, key)?;
     let server = HttpsServer {
@@ -115,11 +115,13 @@ async fn ours(listener: TcpListener, chain: &str, key: &str, metrics: Arc<Metric
         metrics,
     };
     let rules = Arc::new(Rules::new(Arc::new(NoContext)));
-    server.serve(rules, Readiness::default(), end()).await?;
+    server
+        .serve(rules, Readiness::default(), wait_for_stdin_to_close())
+        .await?;
     Ok(())
 }
 
-async fn other(
+async fn serve_with_axum(
     listener: TcpListener,
     chain: &str,
     key: &str,
@@ -131,7 +133,7 @@ async fn other(
     let server = axum_server::from_tcp(listener)?.acceptor(acceptor).http1_only();
     tokio::select! {
         result = server.serve(routes.into_make_service()) => Ok(result?),
-        () = end() => Ok(()),
+        () = wait_for_stdin_to_close() => Ok(()),
     }
 }
 
@@ -139,22 +141,18 @@ async fn echo(body: Bytes) -> impl IntoResponse {
     body
 }
 
-async fn plainly(body: Bytes) -> impl IntoResponse {
+async fn mutate_with_kube(body: Bytes) -> impl IntoResponse {
     match plain::mutate(&body) {
-        Ok(answer) => (StatusCode::OK, [(header::CONTENT_TYPE, "application/json")], answer),
+        Ok(response) => (StatusCode::OK, [(header::CONTENT_TYPE, "application/json")], response),
         Err(error) => {
-            let sentence = error.to_string().into_bytes();
-            (
-                StatusCode::BAD_REQUEST,
-                [(header::CONTENT_TYPE, "text/plain")],
-                sentence,
-            )
+            let message = error.to_string().into_bytes();
+            (StatusCode::BAD_REQUEST, [(header::CONTENT_TYPE, "text/plain")], message)
         }
     }
 }
 
 /// Waits for the end of standard input.
-async fn end() {
+async fn wait_for_stdin_to_close() {
     let reading = tokio::task::spawn_blocking(|| io::copy(&mut io::stdin(), &mut io::sink()));
     let _ = reading.await;
 }

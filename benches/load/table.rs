@@ -5,14 +5,14 @@ use std::fs;
 
 use crate::contest::{Contest, Figures, Outcome, Rounds};
 use crate::goals::{self, Goal, Row, grouped};
-use crate::oha::{STEADY_RATE, Seen};
+use crate::oha::{Measurements, STEADY_RATE};
 use crate::servers::Kind;
 
 /// The variable with a file for the table, for `make bench`.
 const TABLE: &str = "BENCH_LOAD";
 
 /// The median of all rounds.
-fn median(rounds: &Rounds, figure: impl Fn(&Seen) -> f64) -> f64 {
+fn median(rounds: &Rounds, figure: impl Fn(&Measurements) -> f64) -> f64 {
     let mut figures: Vec<f64> = rounds.iter().map(figure).collect();
     figures.sort_by(f64::total_cmp);
     figures.get(figures.len() / 2).copied().unwrap_or_default()
@@ -20,7 +20,7 @@ fn median(rounds: &Rounds, figure: impl Fn(&Seen) -> f64) -> f64 {
 
 /// Requests per second of a fully used core, computed from the CPU time: the client cannot keep every server busy.
 fn per_core(rounds: &Rounds) -> f64 {
-    1e6 / median(rounds, Seen::cpu_each)
+    1e6 / median(rounds, Measurements::cpu_each)
 }
 
 pub(crate) fn show(outcome: &Outcome) -> anyhow::Result<()> {
@@ -29,20 +29,20 @@ pub(crate) fn show(outcome: &Outcome) -> anyhow::Result<()> {
     if let Some(path) = std::env::var_os(TABLE) {
         fs::write(path, &table)?;
     }
-    let of = |kind: Kind| {
+    let figures_of = |kind: Kind| {
         outcome
             .figures
             .iter()
             .find(|figures| figures.kind == kind)
-            .expect("all took part")
+            .expect("every server was measured")
     };
-    goals::show(&rows(of))
+    goals::show(&rows(figures_of))
 }
 
-fn rows<'a>(of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
-    let ours = of(Kind::Ours);
+fn rows<'a>(figures_of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
+    let ours = figures_of(Kind::Ours);
     let speed = |kind: Kind, bound: f64| {
-        let (measured, compared) = (per_core(&ours.full_speed), per_core(&of(kind).full_speed));
+        let (measured, compared) = (per_core(&ours.full_speed), per_core(&figures_of(kind).full_speed));
         Row {
             what: "reviews of 4 KB a second and core".to_owned(),
             measured: grouped(measured),
@@ -52,7 +52,7 @@ fn rows<'a>(of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
         }
     };
     let slowest = |what: &str, rounds: fn(&Figures) -> &Rounds| {
-        let p99 = |kind: Kind| median(rounds(of(kind)), |seen| seen.p99);
+        let p99 = |kind: Kind| median(rounds(figures_of(kind)), |round| round.p99);
         let (measured, compared) = (p99(Kind::Ours), p99(Kind::Go));
         Row {
             what: format!("p99 {what}"),
@@ -62,7 +62,7 @@ fn rows<'a>(of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
             goal: Goal::Below(1.0),
         }
     };
-    let echo = of(Kind::Echo);
+    let echo = figures_of(Kind::Echo);
     let (measured, compared) = (per_core(&ours.connections), per_core(&echo.connections));
     vec![
         speed(Kind::Echo, 0.6),
@@ -98,26 +98,26 @@ fn table(outcome: &Outcome) -> String {
     text += "|\n";
     type Figure<'a> = (&'a str, &'a dyn Fn(&Figures) -> String);
     let milliseconds = |rounds: &Rounds| {
-        let [p50, p99] = [median(rounds, |seen| seen.p50), median(rounds, |seen| seen.p99)];
+        let [p50, p99] = [median(rounds, |round| round.p50), median(rounds, |round| round.p99)];
         format!("{p50:.2} / {p99:.2}")
     };
-    let percent = |rounds: &Rounds| format!("{:.0} %", median(rounds, Seen::share) * 100.0);
+    let percent = |rounds: &Rounds| format!("{:.0} %", median(rounds, Measurements::share) * 100.0);
     let steady = format!("p50 / p99 at {STEADY_RATE} a second, ms");
     let lines: [Figure<'_>; 11] = [
         ("CPU of the server for one request, µs", &|figures| {
-            format!("{:.1}", median(&figures.full_speed, Seen::cpu_each))
+            format!("{:.1}", median(&figures.full_speed, Measurements::cpu_each))
         }),
         ("requests a second and core, from that", &|figures| {
             grouped(per_core(&figures.full_speed))
         }),
         ("requests a second, seen by the client", &|figures| {
-            grouped(median(&figures.full_speed, Seen::rate))
+            grouped(median(&figures.full_speed, Measurements::rate))
         }),
         ("share of its core that the server used meanwhile", &|figures| {
             percent(&figures.full_speed)
         }),
         ("sleeps of the server in 100 requests", &|figures| {
-            let sleeps = median(&figures.full_speed, |seen| seen.sleeps * 100.0 / seen.requests);
+            let sleeps = median(&figures.full_speed, |round| round.sleeps * 100.0 / round.requests);
             format!("{sleeps:.1}")
         }),
         ("p50 / p99 at full speed, ms", &|figures| {
@@ -125,10 +125,10 @@ fn table(outcome: &Outcome) -> String {
         }),
         (&steady, &|figures| milliseconds(&figures.steady)),
         ("CPU of the server for a new connection, µs", &|figures| {
-            format!("{:.0}", median(&figures.connections, Seen::cpu_each))
+            format!("{:.0}", median(&figures.connections, Measurements::cpu_each))
         }),
         ("new connections a second, seen by the client", &|figures| {
-            grouped(median(&figures.connections, Seen::rate))
+            grouped(median(&figures.connections, Measurements::rate))
         }),
         (
             "share of its core that the server used for new connections",
