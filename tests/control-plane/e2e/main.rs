@@ -10,6 +10,7 @@
 
 mod commands;
 mod faults;
+mod fixtures;
 mod interference;
 mod join;
 mod operator;
