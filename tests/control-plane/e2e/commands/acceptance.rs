@@ -1,4 +1,5 @@
-//! Where `make acceptance` refuses or is interrupted. Its whole run needs Stellar's programs: `make real-acceptance`.
+//! The script behind `make acceptance` refuses unsuitable clusters, and cleans up when it is interrupted.
+//! A full run needs Stellar's programs: see `make real-acceptance`.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -6,37 +7,42 @@ use std::process::{Command, Output};
 use test_kit::{Options, Release, TestEnv, UserManagedNodes, operator_binary, root};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acceptance_refuses_a_missing_context_an_unwatched_namespace_and_one_with_validators() {
+async fn script_refuses_bad_context_and_unwatched_or_occupied_namespace() {
     let env = TestEnv::start("refused-test", Options::default()).await;
-    let refuses = |context: &str, namespace: &str, words: &str| {
+    let assert_refused = |context: &str, namespace: &str, expected_error: &str| {
         let output = Command::new(root().join("tests/acceptance/run"))
             .envs([("CONTEXT", context.trim()), ("NAMESPACE", namespace)])
             .env("KUBECONFIG", env.cluster().kubeconfig())
             .env("STELLAR_OPERATOR_BIN", operator_binary())
             .output()
             .unwrap();
-        assert!(String::from_utf8_lossy(&output.stderr).contains(words), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(expected_error),
+            "{output:?}"
+        );
         assert_eq!(output.status.code(), Some(2));
     };
     let context = env
         .kubectl(&["config", "current-context"])
         .expect_success("the context");
-    refuses("", env.namespace(), "CONTEXT=NAME");
-    refuses("no-such-context", env.namespace(), "check the context");
-    refuses(&context, "", "no operator watches");
 
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    env.apply(&Release::new("core", [1]).without_join_label().manifests(&guests));
-    refuses(&context, env.namespace(), "has validators (core");
-    env.apply(&guests.keys.manifests([2]));
-    refuses(&context, env.namespace(), "has validators (validator-2");
+    assert_refused("", env.namespace(), "CONTEXT=NAME");
+    assert_refused("no-such-context", env.namespace(), "check the context");
+    assert_refused(&context, "", "no operator watches");
 
-    let left = env.kubectl(&["get", "namespaces,stellarnodes,secrets", "-o", "name"]);
-    assert!(!left.expect_success("the objects").contains("acceptance-"));
+    // The namespace already has validators: first a user's StatefulSet, then a StellarNode as well.
+    let user_managed = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    env.apply(&Release::new("core", [1]).without_join_label().manifests(&user_managed));
+    assert_refused(&context, env.namespace(), "has validators (core");
+    env.apply(&user_managed.keys.manifests([2]));
+    assert_refused(&context, env.namespace(), "has validators (validator-2");
+
+    let remaining = env.kubectl(&["get", "namespaces,stellarnodes,secrets", "-o", "name"]);
+    assert!(!remaining.expect_success("the objects").contains("acceptance-"));
 }
 
-/// Interrupts the script once it has applied the network. Its kubectl fails for `refused_verb`.
-fn interrupt(env: &TestEnv, scratch: &Path, refused_verb: Option<&str>) -> Output {
+/// Runs the script, and interrupts it once it has applied the network. Its kubectl fails for `refused_verb`.
+fn run_and_interrupt(env: &TestEnv, scratch: &Path, refused_verb: Option<&str>) -> Output {
     let context = env
         .kubectl(&["config", "current-context"])
         .expect_success("the context");
@@ -61,24 +67,29 @@ fn interrupt(env: &TestEnv, scratch: &Path, refused_verb: Option<&str>) -> Outpu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acceptance_that_is_interrupted_in_a_wait_says_what_it_removes() {
+async fn interrupted_script_removes_its_objects_and_says_so() {
     let env = TestEnv::start("interrupted-test", Options::default()).await;
     let scratch = tempfile::tempdir().unwrap();
-    let output = interrupt(&env, scratch.path(), None);
-    assert_eq!(output.status.code(), Some(143), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("its objects and volumes are removed"), "{output:?}");
 
-    let left = env.kubectl(&["get", "stellarnodes,secrets,pvc", "-o", "name"]);
-    assert!(!left.expect_success("the objects").contains("acceptance-"));
+    let output = run_and_interrupt(&env, scratch.path(), None);
+
+    assert_eq!(output.status.code(), Some(143), "{output:?}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(stdout.contains("its objects and volumes are removed"), "{output:?}");
+
+    let remaining = env.kubectl(&["get", "stellarnodes,secrets,pvc", "-o", "name"]);
+    assert!(!remaining.expect_success("the objects").contains("acceptance-"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acceptance_that_cannot_clean_up_prints_the_commands_that_do() {
+async fn script_prints_working_cleanup_commands_when_cleanup_fails() {
     let env = TestEnv::start("unswept-test", Options::default()).await;
     let scratch = tempfile::tempdir().unwrap();
-    let output = interrupt(&env, scratch.path(), Some("delete"));
+
+    let output = run_and_interrupt(&env, scratch.path(), Some("delete"));
     assert_eq!(output.status.code(), Some(1), "{output:?}");
+
+    // Run each kubectl command that the script printed.
     for line in String::from_utf8_lossy(&output.stderr).lines() {
         if let Some((_, arguments)) = line.split_once("kubectl ") {
             env.kubectl(&arguments.split(' ').collect::<Vec<_>>())
@@ -86,8 +97,8 @@ async fn acceptance_that_cannot_clean_up_prints_the_commands_that_do() {
         }
     }
 
-    let left = env.kubectl(&["get", "stellarnodes,secrets", "-o", "name"]);
-    assert!(!left.expect_success("the objects").contains("acceptance-"));
-    let left = env.kubectl(&["get", "pvc", "-o", "name"]).expect_success("the PVCs");
-    assert!(!left.contains("-validator-5-0"), "{left}");
+    let remaining = env.kubectl(&["get", "stellarnodes,secrets", "-o", "name"]);
+    assert!(!remaining.expect_success("the objects").contains("acceptance-"));
+    let remaining = env.kubectl(&["get", "pvc", "-o", "name"]).expect_success("the PVCs");
+    assert!(!remaining.contains("-validator-5-0"), "{remaining}");
 }

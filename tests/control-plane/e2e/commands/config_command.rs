@@ -5,22 +5,25 @@ use std::process::{Command, Output};
 use stellar_k8s::labels;
 use test_kit::{Options, TWO, TestEnv, Validators};
 
-fn config(env: &TestEnv, node: &str) -> Output {
+fn run_config(env: &TestEnv, node: &str) -> Output {
     Command::new(test_kit::operator_binary())
         .args(["config", node, "--namespace", env.namespace()])
         .env("KUBECONFIG", env.cluster().kubeconfig())
         .output()
-        .expect("it runs")
+        .expect("the command runs")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn config_prints_the_pods_file_without_the_seed() {
+async fn config_prints_the_config_file_of_the_pod_without_the_seed() {
     let env = TestEnv::start("config-command", Options::default()).await;
     let validators = Validators::new(2);
     env.create_converged(&validators, 2).await;
+
     for name in TWO {
-        let output = config(&env, name);
-        let (errors, printed) = (text(output.stderr), text(output.stdout));
+        let output = run_config(&env, name);
+        let errors = text(output.stderr);
+        let printed = text(output.stdout);
+
         assert!(output.status.success() && errors.is_empty(), "{errors}");
         assert!(
             printed.contains(&format!(
@@ -30,10 +33,12 @@ async fn config_prints_the_pods_file_without_the_seed() {
         );
         assert!(
             !printed.contains("public-key"),
-            "the output has the public key: {printed}"
+            "{name}: unexpected public-key in: {printed}"
         );
+
+        // The output equals the pod's file, apart from three keys.
         let mut printed: toml::Table = printed.parse().expect("TOML");
-        let mut file = env.rendered_config(&format!("{name}-0")).expect("it was rendered");
+        let mut file = env.rendered_config(&format!("{name}-0")).expect("the rendered config");
         assert!(file.remove("NODE_SEED").is_some());
         // The other pod may have a new address since this pod read the list.
         file.remove(labels::KNOWN_PEERS);
@@ -42,11 +47,14 @@ async fn config_prints_the_pods_file_without_the_seed() {
         assert_eq!(printed.remove("MAX_SLOTS_TO_REMEMBER"), Some(120.into()));
         assert_eq!(file.remove("MAX_SLOTS_TO_REMEMBER"), Some(92.into()));
         assert_eq!(printed, file, "{name}");
-        let own = format!("{}:11625", env.pod_ip(name).expect("an address"));
-        let others: Vec<String> = env.peers().into_iter().filter(|peer| *peer != own).collect();
+
+        let own_address = format!("{}:11625", env.pod_ip(name).expect("an address"));
+        let others: Vec<String> = env.peers().into_iter().filter(|peer| *peer != own_address).collect();
         assert_eq!(peers.try_into::<Vec<String>>().expect("addresses"), others, "{name}");
     }
-    let output = config(&env, "validator-3");
+
+    // An unknown node is an error.
+    let output = run_config(&env, "validator-3");
     assert!(!output.status.success());
     let errors = text(output.stderr);
     assert!(

@@ -1,4 +1,4 @@
-//! `stellar-operator peers` and `config`, kubectl, and the library as other programs call it.
+//! The subcommands of `stellar-operator`, kubectl, and the library as other programs call it.
 
 mod acceptance;
 mod check_command;
@@ -11,4 +11,4 @@ mod peers_live;
 mod peers_rights;
 mod peers_settings;
 mod samples;
-pub(crate) mod wait_command;
+mod wait_command;

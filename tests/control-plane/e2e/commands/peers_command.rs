@@ -19,13 +19,13 @@ struct Viewer {
 }
 
 impl Viewer {
-    async fn of(env: &TestEnv) -> Self {
+    async fn new(env: &TestEnv) -> Self {
         let proxy = Proxy::start(env.cluster()).await;
         let writes = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&writes);
+        let counter = Arc::clone(&writes);
         proxy.set_handler(move |call| {
             if call.method != axum::http::Method::GET {
-                counted.fetch_add(1, Ordering::Relaxed);
+                counter.fetch_add(1, Ordering::Relaxed);
             }
             RequestAction::Pass
         });
@@ -44,7 +44,7 @@ impl Viewer {
     }
 
     fn peers(&self, arguments: &[&str]) -> String {
-        let output = self.command(arguments).output().expect("it runs");
+        let output = self.command(arguments).output().expect("the command runs");
         let errors = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.success(), "{arguments:?}: {errors}");
         String::from_utf8(output.stdout).expect("UTF-8")
@@ -60,9 +60,9 @@ impl Viewer {
 }
 
 /// A running command, killed when the value is dropped.
-struct Watching(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Watching {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -74,22 +74,18 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
     let mut env = TestEnv::start("peers-command", Options::default()).await;
     let validators = Validators::new(4);
     env.create_stable_network(&validators, 3).await;
-    let viewer = Viewer::of(&env).await;
+    let viewer = Viewer::new(&env).await;
 
+    // Each validator knows the other two, and has loaded them.
     let rows = viewer.rows();
     assert_eq!(rows.len(), 3, "{rows:?}");
     for (row, name) in rows.iter().zip(THREE) {
         let address = format!("{}:11625", env.pod_ip(name).expect("an address"));
-        assert_eq!(
-            (
-                &row["name"],
-                &row["ready"],
-                &row["known"],
-                &row["loaded"],
-                &row["address"]
-            ),
-            (&name.into(), &true.into(), &2.into(), &2.into(), &address.into()),
-        );
+        assert_eq!(row["name"], name);
+        assert_eq!(row["ready"], true, "{name}");
+        assert_eq!(row["known"], 2, "{name}");
+        assert_eq!(row["loaded"], 2, "{name}");
+        assert_eq!(row["address"], address, "{name}");
     }
     let table = viewer.peers(&[]);
     assert!(
@@ -113,31 +109,33 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
         "all validators except the paused one to be up to date",
         DEFAULT_TIMEOUT,
         async || {
-            let held = viewer.row("validator-1")?;
+            let paused = viewer.row("validator-1")?;
             let others = ["validator-2", "validator-3", "validator-4"].map(|name| viewer.row(name));
-            let done = |row: &Option<Value>| {
+            let is_up_to_date = |row: &Option<Value>| {
                 row.as_ref()
                     .is_some_and(|row| row["loaded"] == 3 && row["status"] == "Loaded")
             };
-            (held["pendingRestart"] == "PeersChanged" && others.iter().all(done)).then_some(())
+            (paused["pendingRestart"] == "PeersChanged" && others.iter().all(is_up_to_date)).then_some(())
         },
     )
     .await;
-    let held = viewer.row("validator-1").expect("it is there");
-    assert_eq!(held["status"], "RestartPending");
+    let paused = viewer.row("validator-1").expect("the row of validator-1");
+    assert_eq!(paused["status"], "RestartPending");
     assert!(
-        held["why"]
+        paused["why"]
             .as_str()
             .is_some_and(|why| why.contains("stellar.org/pause-restarts")),
-        "{held}"
+        "{paused}"
     );
+
+    // The graph highlights validator-1, which has not loaded validator-4.
     let namespace = env.namespace();
     let graph = viewer.peers(&["-o", "dot"]);
-    let waits = format!("\"{namespace}/validator-1\" [label=");
+    let paused_node = format!("\"{namespace}/validator-1\" [label=");
     assert!(
         graph
             .lines()
-            .any(|line| line.contains(&waits) && line.contains("fillcolor=orange")),
+            .any(|line| line.contains(&paused_node) && line.contains("fillcolor=orange")),
         "{graph}"
     );
     assert!(
@@ -157,17 +155,20 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
     env.delete_validating_webhook();
     env.kubectl(&["annotate", "stellarnode/validator-1", "stellar.org/pause-restarts-"])
         .expect_success("unpause");
-    let next = format!(
+    let next_action = format!(
         "assign a restart slot to {}/validator-1: PeersChanged\n",
         env.namespace()
     );
     wait_for("what the operator would do next", DEFAULT_TIMEOUT, async || {
-        viewer.peers(&["--dry-run"]).contains(&next).then_some(())
+        viewer.peers(&["--dry-run"]).contains(&next_action).then_some(())
     })
     .await;
-    let follows = follows(&env, &viewer).await;
-    assert!(follows, "`--watch` continues and shows the changes");
-    assert!(as_plugin(&env, &viewer).starts_with("NAMESPACE"));
+
+    assert!(
+        watch_shows_suspension(&env, &viewer).await,
+        "`--watch` continues and shows the changes"
+    );
+    assert!(run_as_kubectl_plugin(&env, &viewer).starts_with("NAMESPACE"));
     assert_eq!(viewer.writes.load(Ordering::Relaxed), 0, "the command wrote nothing");
 
     viewer
@@ -176,16 +177,17 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
     assert_eq!(viewer.rows().len(), 4, "a slow API server is waited for");
 }
 
-/// Whether `--watch` shows a validator that is being suspended.
-async fn follows(env: &TestEnv, viewer: &Viewer) -> bool {
+/// Starts `--watch`, suspends validator-4, and returns whether the output shows that.
+async fn watch_shows_suspension(env: &TestEnv, viewer: &Viewer) -> bool {
     let child = viewer.command(&["--watch"]).stdout(Stdio::piped()).spawn();
-    let mut watching = Watching(child.expect("it runs"));
-    let mut lines = BufReader::new(watching.0.stdout.take().expect("its output")).lines();
+    let mut watch = KillOnDrop(child.expect("the command runs"));
+    let mut lines = BufReader::new(watch.0.stdout.take().expect("piped output")).lines();
     let first: Vec<String> = lines.by_ref().take(5).map(|line| line.expect("a line")).collect();
     assert!(
         first[0].starts_with("TIME") && first[4].contains("validator-4"),
         "{first:?}"
     );
+
     let patch = r#"{"spec":{"suspended":true}}"#;
     // For some time the API server still calls the deleted webhook, and refuses the change.
     wait_for("the suspension to be accepted", DEFAULT_TIMEOUT, async || {
@@ -193,12 +195,14 @@ async fn follows(env: &TestEnv, viewer: &Viewer) -> bool {
         patched.success.then_some(())
     })
     .await;
+
     lines
         .map(|line| line.expect("a line"))
         .any(|line| line.contains("validator-4") && line.contains("Suspended"))
 }
 
-fn as_plugin(env: &TestEnv, viewer: &Viewer) -> String {
+/// Runs the program as `kubectl stellar-peers`, and returns its output.
+fn run_as_kubectl_plugin(env: &TestEnv, viewer: &Viewer) -> String {
     let directory = tempfile::tempdir().expect("a directory");
     let plugin = directory.path().join("kubectl-stellar_peers");
     symlink(test_kit::operator_binary(), plugin).expect("a link");

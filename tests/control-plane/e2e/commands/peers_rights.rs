@@ -10,14 +10,14 @@ use stellar_k8s::labels;
 use stellar_k8s::peers::NodeId;
 use test_kit::{DEFAULT_TIMEOUT, Options, Output, TestEnv, Validators, wait_for};
 
-fn peers(kubeconfig: &Path, arguments: &[&str]) -> Output {
+fn run_peers(kubeconfig: &Path, arguments: &[&str]) -> Output {
     let output = Command::new(test_kit::operator_binary())
         .arg("peers")
         .args(arguments)
         .env_remove("RUST_LOG")
         .env("KUBECONFIG", kubeconfig)
         .output()
-        .expect("it runs");
+        .expect("the command runs");
     Output {
         success: output.status.success(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -35,71 +35,73 @@ async fn view_role_is_enough_and_missing_rights_are_named() {
     env.kubectl(&["create", "rolebinding", "viewer", "--clusterrole=view", &account])
         .expect_success("the binding");
     // Kubernetes adds the shipped role to `view` shortly after it was applied.
-    let shown = wait_for("the command to succeed for the viewer", DEFAULT_TIMEOUT, async || {
-        let shown = peers(&viewer, &[]);
-        shown.success.then_some(shown)
+    let output = wait_for("the command to succeed for the viewer", DEFAULT_TIMEOUT, async || {
+        let output = run_peers(&viewer, &[]);
+        output.success.then_some(output)
     })
     .await;
-    assert_eq!(shown.stdout.matches("1/1").count(), 2, "{shown:?}");
-    assert_eq!(shown.stderr, "");
-    let next = peers(&viewer, &["--dry-run"]);
-    assert_eq!((next.stderr.as_str(), next.success), ("", true));
+    assert_eq!(output.stdout.matches("1/1").count(), 2, "{output:?}");
+    assert_eq!(output.stderr, "");
+    let dry_run = run_peers(&viewer, &["--dry-run"]);
+    assert_eq!((dry_run.stderr.as_str(), dry_run.success), ("", true));
     let listed = env
         .kubectl(&["get", "stellarnodes", "--kubeconfig", &viewer.display().to_string()])
-        .expect_success("the viewer lists them");
+        .expect_success("the viewer lists StellarNodes");
     assert!(listed.contains("validator-1"), "{listed}");
 
     // The viewer may not read the Leases of this namespace: the command shows everything else.
-    let shown = peers(&viewer, &["--operator-namespace", "kube-system"]);
-    assert!(shown.success && shown.stdout.contains("validator-1"), "{shown:?}");
+    let output = run_peers(&viewer, &["--operator-namespace", "kube-system"]);
+    assert!(output.success && output.stdout.contains("validator-1"), "{output:?}");
     assert!(
-        shown
+        output
             .stderr
             .contains("not allowed to list leases in namespace kube-system"),
-        "{shown:?}"
+        "{output:?}"
     );
+
     // Without the right to read the objects, the command fails at once and says why.
-    let everywhere = peers(&viewer, &["--all-namespaces"]);
-    let sentence = "not allowed to list stellarnodes, statefulsets, pods, configmaps in all namespaces";
+    let all_namespaces = run_peers(&viewer, &["--all-namespaces"]);
+    let expected_error = "not allowed to list stellarnodes, statefulsets, pods, configmaps in all namespaces";
     assert!(
-        !everywhere.success && everywhere.stderr.contains(sentence),
-        "{everywhere:?}"
+        !all_namespaces.success && all_namespaces.stderr.contains(expected_error),
+        "{all_namespaces:?}"
     );
-    let denied = peers(&env.create_service_account("nobody"), &[]);
-    let sentence = format!(
+    let denied = run_peers(&env.create_service_account("nobody"), &[]);
+    let expected_error = format!(
         "configmaps in namespace {}: use an account with the ClusterRole view",
         env.namespace()
     );
-    assert!(!denied.success && denied.stderr.contains(&sentence), "{denied:?}");
+    assert!(!denied.success && denied.stderr.contains(&expected_error), "{denied:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slots_are_read_from_the_operators_namespace() {
+async fn operator_namespace_flag_selects_where_slots_are_read() {
     let env = TestEnv::start("peers-slots", Options::default()).await;
     let validators = Validators::new(2);
-    // The restart of the first for the second makes the Lease.
+    // validator-1 restarts to load validator-2, which creates the Lease that stores the slots.
     env.cold_start(&validators, 1).await;
     env.cold_start(&validators, 2).await;
     env.wait_for_free_slots().await;
     let admin = env.cluster().kubeconfig().to_owned();
-    let color = |more: &[&str]| {
-        let here = ["--namespace", env.namespace(), "-o", "dot"];
-        let graph = peers(&admin, &[&here, more].concat()).expect_success("the graph");
+    // The color of validator-2 in the graph. Orange means a pending or running restart.
+    let node_color = |extra_flags: &[&str]| {
+        let flags = ["--namespace", env.namespace(), "-o", "dot"];
+        let graph = run_peers(&admin, &[&flags, extra_flags].concat()).expect_success("the graph");
         let node = format!("\"{}/validator-2\" [label=", env.namespace());
         let line = graph.lines().find(|line| line.contains(&node)).map(str::to_owned);
         let line = line.unwrap_or_else(|| panic!("{graph}"));
         line.rsplit_once("fillcolor=").expect("a color").1.to_owned()
     };
-    assert_eq!(color(&[]), "palegreen];");
+    assert_eq!(node_color(&[]), "palegreen];");
 
     // The Lease of an operator in another namespace, in which validator-2 has a slot.
     let elsewhere = format!("{}-elsewhere", env.namespace());
     env.kubectl(&["create", "namespace", &elsewhere])
         .expect_success("another namespace");
     let leases = env.kubectl(&["get", "leases", "-l", labels::NETWORK, "-o", "json"]);
-    let leases: Value = serde_json::from_str(&leases.expect_success("its Lease")).expect("JSON");
-    let own = &leases["items"][0]["metadata"];
-    let node = env.get("stellarnode/validator-2").expect("it is there");
+    let leases: Value = serde_json::from_str(&leases.expect_success("get the Lease")).expect("JSON");
+    let stored_metadata = &leases["items"][0]["metadata"];
+    let node = env.get("stellarnode/validator-2").expect("the StellarNode");
     let slot = Slot {
         node: NodeId::new(env.namespace(), "validator-2"),
         uid: node["metadata"]["uid"].as_str().expect("a uid").to_owned(),
@@ -118,17 +120,21 @@ async fn slots_are_read_from_the_operators_namespace() {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",
         "metadata": {
-            "name": own["name"],
+            "name": stored_metadata["name"],
             "namespace": elsewhere,
-            "labels": own["labels"],
+            "labels": stored_metadata["labels"],
             "annotations": { labels::SLOTS: json!([slot]).to_string() },
         },
     });
+
     let created = env.cluster().kubectl(&["create", "-f", "-"], &lease.to_string());
-    let color_there = created.success.then(|| color(&["--operator-namespace", &elsewhere]));
+    let color_with_slot = created
+        .success
+        .then(|| node_color(&["--operator-namespace", &elsewhere]));
     env.kubectl(&["delete", "namespace", &elsewhere, "--wait=false"])
-        .expect_success("away");
+        .expect_success("delete the other namespace");
+
     created.expect_success("the Lease");
-    assert_eq!(color_there.as_deref(), Some("orange];"));
-    assert_eq!(color(&[]), "palegreen];");
+    assert_eq!(color_with_slot.as_deref(), Some("orange];"));
+    assert_eq!(node_color(&[]), "palegreen];");
 }
