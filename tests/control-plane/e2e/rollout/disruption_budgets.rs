@@ -3,9 +3,10 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::EvictParams;
+use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, wait_for};
 
-use crate::interference::actions::HeldPod;
+use crate::fixtures::{StuckPod, merge_patch, wait_until_deleted};
 
 const BUDGET: &str = "poddisruptionbudget/stellar-peers";
 
@@ -13,7 +14,7 @@ const BUDGET: &str = "poddisruptionbudget/stellar-peers";
 async fn only_one_validator_of_a_group_can_be_evicted_at_a_time() {
     let env = TestEnv::start("budgets", Options::default()).await;
     env.create_stable_network(&Validators::new(4), 4).await;
-    let counts_all = async || {
+    let wait_for_full_budget = async || {
         wait_for("the budget to count its validators", DEFAULT_TIMEOUT, async || {
             let budget = env.get(BUDGET)?;
             let status = &budget["status"];
@@ -21,45 +22,47 @@ async fn only_one_validator_of_a_group_can_be_evicted_at_a_time() {
         })
         .await;
     };
-    counts_all().await;
+    wait_for_full_budget().await;
     let budget = env.get(BUDGET).expect("a budget");
     assert_eq!(budget["spec"]["minAvailable"], 3);
     assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], "AlwaysAllow");
 
-    // As `kubectl drain` does. A finalizer keeps the first from being back before the second eviction.
-    let held = HeldPod::of(&env, "validator-1");
+    // As `kubectl drain` does. A finalizer keeps the first pod from being replaced before the second eviction.
+    let stuck_pod = StuckPod::new(&env, "validator-1");
     let pods: Api<Pod> = Api::namespaced(env.cluster().client_without_retries().await, env.namespace());
-    let how = EvictParams::default();
-    pods.evict("validator-1-0", &how).await.expect("the first goes");
-    let second = pods.evict("validator-2-0", &how).await.expect_err("the second stays");
+    let params = EvictParams::default();
+    pods.evict("validator-1-0", &params)
+        .await
+        .expect("the first eviction is allowed");
+    let second = pods
+        .evict("validator-2-0", &params)
+        .await
+        .expect_err("the second eviction is refused");
     assert!(second.to_string().contains("disruption budget"), "{second}");
-    drop(held);
+    drop(stuck_pod);
     env.wait_until_converged(&FOUR).await;
 
     // The operator restores a deleted or changed budget.
     env.kubectl(&["delete", BUDGET]).expect_success("delete");
-    counts_all().await;
-    let loosened = r#"{"spec":{"maxUnavailable":4,"minAvailable":null}}"#;
-    env.kubectl(&["patch", BUDGET, "--type=merge", "-p", loosened])
-        .expect_success("patch");
+    wait_for_full_budget().await;
+    let loosened = json!({ "spec": { "maxUnavailable": 4, "minAvailable": null } });
+    merge_patch(&env, BUDGET, &loosened);
     wait_for("the budget to be restored", DEFAULT_TIMEOUT, async || {
         (env.get(BUDGET)?["spec"]["minAvailable"] == 3).then_some(())
     })
     .await;
 
+    // The budget is deleted with its group.
     env.kubectl(&["delete", "stellarnode", "--all"])
         .expect_success("delete");
-    wait_for("the budget to go with its group", DEFAULT_TIMEOUT, async || {
-        env.get(BUDGET).is_none().then_some(())
-    })
-    .await;
+    wait_until_deleted(&env, BUDGET).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_whose_pod_is_refused_still_counts() {
+async fn budget_refuses_eviction_while_another_validator_has_no_pod() {
     let env = TestEnv::start("budget-podless", Options::default().with("--restart", "live")).await;
     env.apply(&Validators::new(4).manifests(1..=4));
-    let has_healthy = async |count: u32| {
+    let wait_for_healthy_pods = async |count: u32| {
         wait_for("the budget to count the pods", DEFAULT_TIMEOUT, async || {
             let budget = env.get(BUDGET)?;
             let status = &budget["status"];
@@ -68,7 +71,7 @@ async fn a_validator_whose_pod_is_refused_still_counts() {
         })
         .await;
     };
-    has_healthy(4).await;
+    wait_for_healthy_pods(4).await;
     env.kubectl(&["create", "quota", "no-more", "--hard=pods=3"])
         .expect_success("the quota");
     wait_for("the quota to be in force", DEFAULT_TIMEOUT, async || {
@@ -78,11 +81,13 @@ async fn a_validator_whose_pod_is_refused_still_counts() {
     })
     .await;
 
+    // The quota keeps the deleted pod from being replaced.
     env.kubectl(&["delete", "pod", "validator-1-0"])
         .expect_success("delete");
-    has_healthy(3).await;
+    wait_for_healthy_pods(3).await;
+
     let pods: Api<Pod> = Api::namespaced(env.cluster().client_without_retries().await, env.namespace());
     let second = pods.evict("validator-2-0", &EvictParams::default()).await;
-    let refusal = second.expect_err("the second stays");
+    let refusal = second.expect_err("the second eviction is refused");
     assert!(refusal.to_string().contains("disruption budget"), "{refusal}");
 }

@@ -3,33 +3,39 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use test_kit::{Options, TestEnv, Validators, wait_for};
 
+use crate::fixtures::patch_spec;
+
 #[tokio::test(flavor = "multi_thread")]
-async fn status_names_possible_causes_while_the_others_vote() {
+async fn validator_that_stays_behind_is_reported_with_possible_causes() {
     let env = TestEnv::start("stays-behind", Options::default().with("--catch-up", "15s")).await;
     env.create_stable_network(&Validators::new(4), 4).await;
 
-    let patch = |voting_after: &str| {
-        let spec = format!(r#"{{"spec":{{"podAnnotations":{{"test.stellar.org/voting-after":{voting_after}}}}}}}"#);
-        env.kubectl(&["patch", "stellarnode/validator-4", "--type=merge", "-p", &spec])
-            .expect_success("patch");
+    let set_voting_after = |delay: Option<&str>| {
+        let spec = json!({ "podAnnotations": { "test.stellar.org/voting-after": delay } });
+        patch_spec(&env, "validator-4", &spec);
     };
-    let wait = Duration::from_secs(60);
-    patch(r#""never""#);
-    let is_said = async |reason: &str| {
-        wait_for(reason, wait, async || {
+    let timeout = Duration::from_secs(60);
+    let wait_for_voting_reason = async |reason: &str| {
+        wait_for(reason, timeout, async || {
             (env.reason("validator-4", "Voting").as_deref() == Some(reason)).then_some(())
         })
         .await;
     };
+
+    set_voting_after(Some("never"));
     // The simulated pod runs no sidecar, so nothing confirms that stellar-core is catching up.
-    is_said("PodNotReady").await;
-    is_said("LeftBehind").await;
-    let note = wait_for("an Event", wait, async || env.events("validator-4", "LeftBehind").pop()).await;
-    assert!(note.contains("docs/archives.md"), "{note}");
+    wait_for_voting_reason("PodNotReady").await;
+    wait_for_voting_reason("LeftBehind").await;
+    let message = wait_for("an Event", timeout, async || {
+        env.events("validator-4", "LeftBehind").pop()
+    })
+    .await;
+    assert!(message.contains("docs/archives.md"), "{message}");
     assert_eq!(env.recorder().history().voting().len(), 3, "three keep voting");
 
-    patch("null");
-    is_said("PodReady").await;
+    set_voting_after(None);
+    wait_for_voting_reason("PodReady").await;
 }

@@ -4,31 +4,27 @@
 use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
+use crate::fixtures::{SERVER_SET_FIELDS, patch_spec};
+
 const SET: &str = "statefulset/validator-1";
 
-fn voting_after(env: &TestEnv, delay: Option<&str>) {
-    let patch = json!({ "spec": { "podAnnotations": { "test.stellar.org/voting-after": delay } } }).to_string();
-    env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &patch])
-        .expect_success("patch");
+/// Sets when the simulated pod of validator-1 starts to vote; `None` restores the default.
+fn set_voting_after(env: &TestEnv, delay: Option<&str>) {
+    let spec = json!({ "podAnnotations": { "test.stellar.org/voting-after": delay } });
+    patch_spec(env, "validator-1", &spec);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn operator_replaces_a_pod_that_is_not_ready_in_its_slot() {
+async fn operator_deletes_an_unready_pod_to_apply_a_reverted_spec() {
     let mut env = TestEnv::start("ordered-ready", Options::default()).await;
     env.create_stable_network(&Validators::new(2), 2).await;
 
     // The same StatefulSet with Kubernetes' default policy.
     env.kill_operator();
-    let mut set = env.get(SET).expect("it is there");
+    let mut set = env.get(SET).expect("the StatefulSet");
     set["spec"]["podManagementPolicy"] = json!("OrderedReady");
     set["status"] = json!(null);
-    for field in [
-        "uid",
-        "resourceVersion",
-        "creationTimestamp",
-        "generation",
-        "managedFields",
-    ] {
+    for field in SERVER_SET_FIELDS {
         set["metadata"][field] = json!(null);
     }
     env.kubectl(&["delete", SET, "--cascade=orphan"])
@@ -42,27 +38,29 @@ async fn operator_replaces_a_pod_that_is_not_ready_in_its_slot() {
     .await;
     let operator = env.ready_replica(&Options::default()).await;
 
-    voting_after(&env, Some("never"));
-    let is_down = async || {
+    // Kubernetes replaces the Ready pod by itself.
+    set_voting_after(&env, Some("never"));
+    let uid_of_broken_pod = async || {
         let pod = env.get("pod/validator-1-0")?;
-        let new = pod["metadata"]["annotations"]["test.stellar.org/voting-after"] == "never";
-        (new && pod["status"]["phase"] == "Running").then_some(pod["metadata"]["uid"].clone())
+        let is_new = pod["metadata"]["annotations"]["test.stellar.org/voting-after"] == "never";
+        (is_new && pod["status"]["phase"] == "Running").then_some(pod["metadata"]["uid"].clone())
     };
-    let broken = wait_for("it to be down with its new pod", DEFAULT_TIMEOUT, is_down).await;
+    let broken_pod_uid = wait_for("the new pod to run without voting", DEFAULT_TIMEOUT, uid_of_broken_pod).await;
     env.wait_for_event("validator-1", "Restarting", "the spec changed")
         .await;
     let deleted = env.events("validator-1", "PodDeleted");
-    assert!(deleted.is_empty(), "Kubernetes replaced the first: {deleted:?}");
+    assert!(deleted.is_empty(), "Kubernetes replaced the Ready pod: {deleted:?}");
 
-    voting_after(&env, None);
-    wait_for("it to vote again", DEFAULT_TIMEOUT, async || {
+    // The new pod is not Ready, so the operator has to delete it.
+    set_voting_after(&env, None);
+    wait_for("the validator to vote again", DEFAULT_TIMEOUT, async || {
         let pod = env.get("pod/validator-1-0")?;
         let is_voting = env.recorder().history().voting().contains("validator-1");
-        (pod["metadata"]["uid"] != broken && is_voting).then_some(())
+        (pod["metadata"]["uid"] != broken_pod_uid && is_voting).then_some(())
     })
     .await;
     assert_eq!(
-        env.get(SET).expect("it is there")["spec"]["podManagementPolicy"],
+        env.get(SET).expect("the StatefulSet")["spec"]["podManagementPolicy"],
         "OrderedReady"
     );
     env.wait_for_event("validator-1", "PodDeleted", "pod validator-1-0 is not Ready")

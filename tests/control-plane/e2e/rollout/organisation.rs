@@ -1,12 +1,13 @@
-//! Two operators that share nothing keep an organisation's validator up while another one is missing.
+//! Two independent operators run the validators of one organisation. Neither restarts a validator while a validator
+//! of the other operator is not voting.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
-use crate::join::are_connected;
+use crate::fixtures::{patch_spec, wait_until_connected};
 
-/// An operator with these of the organisation's three validators.
-async fn cluster(validators: &Validators, numbers: &[usize]) -> TestEnv {
+/// Starts an operator that runs these of the organisation's three validators.
+async fn start_operator_with(validators: &Validators, numbers: &[usize]) -> TestEnv {
     let options = Options::default()
         .with("--restart", "live")
         .with("--rollout-spacing", "20");
@@ -16,7 +17,7 @@ async fn cluster(validators: &Validators, numbers: &[usize]) -> TestEnv {
         format!("[[VALIDATORS]]\nNAME='v{number}'\nHOME_DOMAIN='example.org'\nPUBLIC_KEY='{key}'\nADDRESS='v{number}.example.org'\n\
              HISTORY='cp /archive/{{0}} {{1}}'\n")
     });
-    let set = format!(
+    let quorum_set = format!(
         "[[HOME_DOMAINS]]\nHOME_DOMAIN='example.org'\nQUALITY='MEDIUM'\n{}",
         entries.concat()
     );
@@ -25,7 +26,7 @@ async fn cluster(validators: &Validators, numbers: &[usize]) -> TestEnv {
         let spec = json!({
             "network": "testnet",
             "podAnnotations": { "test.stellar.org/sidecar": "true" },
-            "validatorConfig": { "homeDomain": "example.org", "quorumSet": set },
+            "validatorConfig": { "homeDomain": "example.org", "quorumSet": quorum_set },
         });
         json_patch::merge(&mut node["spec"], &spec);
         env.apply(&format!("{}{node}", validators.secret(*number)));
@@ -33,13 +34,7 @@ async fn cluster(validators: &Validators, numbers: &[usize]) -> TestEnv {
     env
 }
 
-fn change(env: &TestEnv, name: &str, spec: &Value) {
-    let patch = json!({ "spec": spec }).to_string();
-    env.kubectl(&["patch", "stellarnode", name, "--type=merge", "-p", &patch])
-        .expect_success(&patch);
-}
-
-async fn allows_evictions(env: &TestEnv, count: u32) {
+async fn wait_for_allowed_evictions(env: &TestEnv, count: u32) {
     wait_for(
         &format!("the budget to allow {count} evictions"),
         DEFAULT_TIMEOUT,
@@ -51,36 +46,40 @@ async fn allows_evictions(env: &TestEnv, count: u32) {
     .await;
 }
 
-async fn status_says(env: &TestEnv, words: &str) {
-    wait_for(&format!("the status to say {words:?}"), DEFAULT_TIMEOUT, async || {
+async fn wait_for_status_text(env: &TestEnv, text: &str) {
+    wait_for(&format!("the status to say {text:?}"), DEFAULT_TIMEOUT, async || {
         let conditions = env.get("stellarnode/validator-1")?["status"]["conditions"].to_string();
-        conditions.contains(words).then_some(())
+        conditions.contains(text).then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_waits_for_a_colleague_under_another_operator() {
+async fn restart_waits_for_organisation_member_under_another_operator() {
     let validators = Validators::new(3);
-    let there = cluster(&validators, &[2, 3]).await;
-    are_connected(&there, &["validator-2", "validator-3"]).await;
-    let here = cluster(&validators, &[1]).await;
-    are_connected(&here, &["validator-1"]).await;
-    allows_evictions(&here, 1).await;
-    let pods = || here.recorder().history().pod_counts()["validator-1"];
-    let before = pods();
+    let remote = start_operator_with(&validators, &[2, 3]).await;
+    wait_until_connected(&remote, &["validator-2", "validator-3"]).await;
+    let local = start_operator_with(&validators, &[1]).await;
+    wait_until_connected(&local, &["validator-1"]).await;
+    wait_for_allowed_evictions(&local, 1).await;
+    let pod_count = || local.recorder().history().pod_counts()["validator-1"];
+    let before = pod_count();
 
-    change(&there, "validator-3", &json!({ "suspended": true }));
-    allows_evictions(&here, 0).await;
-    change(&here, "validator-1", &json!({ "version": "27.1.0" }));
-    status_says(&here, "of the same organisation, which is not taking part in consensus").await;
-    assert_eq!(pods(), before);
+    patch_spec(&remote, "validator-3", &json!({ "suspended": true }));
+    wait_for_allowed_evictions(&local, 0).await;
+    patch_spec(&local, "validator-1", &json!({ "version": "27.1.0" }));
+    wait_for_status_text(
+        &local,
+        "of the same organisation, which is not taking part in consensus",
+    )
+    .await;
+    assert_eq!(pod_count(), before);
 
-    change(&there, "validator-3", &json!({ "suspended": false }));
-    status_says(&here, "was missing at ledger").await;
-    // Its window comes every 72 ledgers, each of one second.
-    wait_for("its restart", 4 * DEFAULT_TIMEOUT, async || {
-        (pods() > before).then_some(())
+    patch_spec(&remote, "validator-3", &json!({ "suspended": false }));
+    wait_for_status_text(&local, "was missing at ledger").await;
+    // The validator's window for a restart comes every 72 ledgers, each of one second.
+    wait_for("validator-1 to restart", 4 * DEFAULT_TIMEOUT, async || {
+        (pod_count() > before).then_some(())
     })
     .await;
 }

@@ -6,10 +6,12 @@ use std::time::Duration;
 use serde_json::json;
 use test_kit::{FOUR, Options, TestEnv, Validators, wait_for};
 
+use crate::fixtures::try_patch_spec;
+
 const REMAINING: [&str; 3] = ["validator-1", "validator-3", "validator-4"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restarts_without_a_validator_to_spare_are_warned_of() {
+async fn suspension_and_restarts_warn_when_no_validator_can_be_spared() {
     // Without the longer wait, the others would give up one that starts late on a busy machine, and restart without it.
     let options = Options::default()
         .with("--restart-fuse", "5s")
@@ -30,10 +32,10 @@ async fn restarts_without_a_validator_to_spare_are_warned_of() {
         assert_eq!(env.events(name, "NetworkHalts"), [] as [&str; 0], "four can spare one");
     }
 
-    let suspend = json!({ "spec": { "suspended": true } }).to_string();
-    let patched = env.kubectl(&["patch", "stellarnode/validator-2", "--type=merge", "-p", &suspend]);
+    let patched = try_patch_spec(&env, "validator-2", &json!({ "suspended": true }));
     let warning = "needs 3 of its 4 members, and 3 remain: all of them are needed";
     assert!(patched.success && patched.stderr.contains(warning), "{patched:?}");
+
     env.wait_until_converged(&REMAINING).await;
     for name in REMAINING {
         env.wait_for_event(name, "NetworkHalts", "needs 3 of its 4").await;
