@@ -1,21 +1,27 @@
-//! A pod template that somebody changed is named and put right in the validator's slot. A restart that a person asks
-//! for happens once, in its slot, too.
+//! The operator reports a manual edit of a pod template, and reverts it in the validator's restart slot. A restart that
+//! the user requests also happens in a slot, and only once.
 
 use std::process::Command;
 
 use serde_json::json;
 use test_kit::{Options, TestEnv, Validators, wait_for};
 
-use super::{ROLLOUT, assert_one_at_a_time, condition, four_linked, unlinked, wait_for_condition, with_more};
+use super::fixtures::{
+    Outages, ROLLOUT_TIMEOUT, add_outages, create_four_connected, unlinked_mode, wait_for_condition,
+};
+use crate::fixtures::{assert_one_down_at_a_time, find_condition, pod_template};
 
-const BY_HAND: &str = "stellar/stellar-core:by-hand";
+const MANUAL_IMAGE: &str = "stellar/stellar-core:by-hand";
 
-fn image(env: &TestEnv, name: &str) -> String {
-    let set = env.get(&format!("statefulset/{name}")).expect("its StatefulSet");
-    let image = set["spec"]["template"]["spec"]["containers"][0]["image"].as_str();
-    image.expect("an image").to_owned()
+fn template_image(env: &TestEnv, name: &str) -> String {
+    let template = pod_template(env, name);
+    template["spec"]["containers"][0]["image"]
+        .as_str()
+        .expect("an image")
+        .to_owned()
 }
 
+/// Annotates a StellarNode, and returns the warnings that kubectl printed.
 fn annotate(env: &TestEnv, name: &str, annotation: &str) -> String {
     let node = format!("stellarnode/{name}");
     let annotated = env.kubectl(&["annotate", &node, "--overwrite", annotation]);
@@ -23,9 +29,9 @@ fn annotate(env: &TestEnv, name: &str, annotation: &str) -> String {
     annotated.stderr
 }
 
-/// Waits until these validators were down as often as this, and no slot is in use.
-async fn were_down(env: &TestEnv, expected: &std::collections::BTreeMap<String, usize>) {
-    wait_for("the restarts", ROLLOUT, async || {
+/// Waits until each validator has had exactly these outages and votes again, and no slot is in use.
+async fn wait_for_outages(env: &TestEnv, expected: &Outages) {
+    wait_for("the restarts", ROLLOUT_TIMEOUT, async || {
         let history = env.recorder().history();
         (history.outage_counts() == *expected && history.voting().len() == expected.len()).then_some(())
     })
@@ -34,58 +40,61 @@ async fn were_down(env: &TestEnv, expected: &std::collections::BTreeMap<String, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_template_is_named_and_put_right_in_its_slot() {
-    let env = TestEnv::start("changed-by-hand", unlinked().with("--restart-fuse", "2s")).await;
-    let downs = four_linked(&env, &Validators::new(4)).await;
-    let built = image(&env, "validator-1");
+async fn edited_template_is_reported_and_reverted_in_a_restart_slot() {
+    let env = TestEnv::start("changed-by-hand", unlinked_mode().with("--restart-fuse", "2s")).await;
+    let outages = create_four_connected(&env, &Validators::new(4)).await;
+    let original_image = template_image(&env, "validator-1");
 
     annotate(&env, "validator-1", "stellar.org/pause-restarts=true");
-    let container = format!("stellar-core={BY_HAND}");
-    let set = env.kubectl(&["set", "image", "statefulset/validator-1", &container]);
+    let container = format!("stellar-core={MANUAL_IMAGE}");
+    let edit = env.kubectl(&["set", "image", "statefulset/validator-1", &container]);
     assert!(
-        set.success && set.stderr.contains("stellar.org/restart"),
-        "the right way: {}",
-        set.stderr
+        edit.success && edit.stderr.contains("stellar.org/restart"),
+        "the warning names the supported way: {}",
+        edit.stderr
     );
-    let named = "spec.containers[stellar-core].image by kubectl-set";
-    wait_for_condition(&env, "validator-1", "UpdatePending", "Drifted", named).await;
-    env.wait_for_event("validator-1", "Drifted", named).await;
-    assert_eq!(image(&env, "validator-1"), BY_HAND, "it waits for the end of the pause");
+    let drift = "spec.containers[stellar-core].image by kubectl-set";
+    wait_for_condition(&env, "validator-1", "UpdatePending", "Drifted", drift).await;
+    env.wait_for_event("validator-1", "Drifted", drift).await;
+    assert_eq!(
+        template_image(&env, "validator-1"),
+        MANUAL_IMAGE,
+        "the edit stays during the pause"
+    );
 
-    // The pod that Kubernetes made for it votes, so its replacement counts, too.
-    were_down(&env, &with_more(&downs, &["validator-1"], 1)).await;
+    // The edit and its revert each cause an outage, because the edited pod votes in between.
+    wait_for_outages(&env, &add_outages(&outages, &["validator-1"], 1)).await;
     annotate(&env, "validator-1", "stellar.org/pause-restarts-");
-    were_down(&env, &with_more(&downs, &["validator-1"], 2)).await;
-    assert_eq!(image(&env, "validator-1"), built);
+    wait_for_outages(&env, &add_outages(&outages, &["validator-1"], 2)).await;
+    assert_eq!(template_image(&env, "validator-1"), original_image);
     wait_for_condition(&env, "validator-1", "UpdatePending", "UpToDate", "").await;
-    // What others add is theirs.
+
+    // A field that the operator does not set may be added, and is not reverted.
     let node_selector =
         json!({ "spec": { "template": { "spec": { "nodeSelector": { "kubernetes.io/os": "linux" } } } } });
     env.kubectl(&["patch", "statefulset/validator-2", "-p", &node_selector.to_string()])
         .expect_success("patch");
-    were_down(
-        &env,
-        &with_more(&with_more(&downs, &["validator-1"], 2), &["validator-2"], 1),
-    )
-    .await;
-    let update = condition(&env, "validator-2", "UpdatePending").expect("the condition");
+    let expected = add_outages(&add_outages(&outages, &["validator-1"], 2), &["validator-2"], 1);
+    wait_for_outages(&env, &expected).await;
+    let update = find_condition(&env, "validator-2", "UpdatePending").expect("the condition");
     assert_eq!(update["reason"], "UpToDate");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_requested_restart_happens_once_in_its_slot() {
-    let mut env = TestEnv::start("restart-requested", unlinked()).await;
-    let downs = four_linked(&env, &Validators::new(4)).await;
-    let two = ["validator-1", "validator-2"];
-    for name in two {
+async fn requested_restart_happens_once_and_one_validator_at_a_time() {
+    let mut env = TestEnv::start("restart-requested", unlinked_mode()).await;
+    let outages = create_four_connected(&env, &Validators::new(4)).await;
+
+    let requested = ["validator-1", "validator-2"];
+    for name in requested {
         annotate(&env, name, "stellar.org/restart=monday");
     }
-    let once = with_more(&downs, &two, 1);
-    were_down(&env, &once).await;
+    let after_requests = add_outages(&outages, &requested, 1);
+    wait_for_outages(&env, &after_requests).await;
 
-    // Neither a new operator nor the end of the annotation restarts it again; a new value does.
+    // Neither a new operator nor removing the annotation causes another restart; a new value does.
     env.kill_operator();
-    let _next = env.ready_replica(&unlinked()).await;
+    let _next = env.ready_replica(&unlinked_mode()).await;
     annotate(&env, "validator-1", "stellar.org/restart-");
     let restart = Command::new(test_kit::operator_binary())
         .args(["restart", "validator-2", "--namespace", env.namespace()])
@@ -93,19 +102,21 @@ async fn a_requested_restart_happens_once_in_its_slot() {
         .output()
         .unwrap();
     assert!(restart.status.success(), "{restart:?}");
-    were_down(&env, &with_more(&once, &["validator-2"], 1)).await;
-    assert_one_at_a_time(&env, &[]);
+    wait_for_outages(&env, &add_outages(&after_requests, &["validator-2"], 1)).await;
+    assert_one_down_at_a_time(&env.recorder().history());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_node_says_so_and_a_misspelt_annotation_is_named() {
+async fn pause_annotation_is_reported_and_its_misspelling_warned_of() {
     let env = TestEnv::start("annotated", Options::default()).await;
     env.apply(&Validators::new(1).manifests([1]));
+
     let warning = annotate(&env, "validator-1", "stellar.org/pause-restart=true");
     assert!(
         warning.contains("did you mean stellar.org/pause-restarts?"),
         "{warning}"
     );
+
     annotate(&env, "validator-1", "stellar.org/pause-restarts=true");
     wait_for_condition(
         &env,

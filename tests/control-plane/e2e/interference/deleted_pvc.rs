@@ -1,13 +1,16 @@
-//! A PVC is deleted by mistake, and lasts only as long as its pod.
+//! A PVC that is deleted by mistake lasts only as long as its pod, so the operator keeps that pod running.
 
-use test_kit::{DEFAULT_TIMEOUT, TestEnv, Validators, wait_for};
+use test_kit::{TestEnv, Validators};
 
-use super::{all_have_new_version, ask_for_new_version, four_linked, unlinked, wait_for_condition};
+use super::fixtures::{
+    create_four_connected, set_new_version, unlinked_mode, wait_for_condition, wait_for_new_version,
+};
+use crate::fixtures::wait_for_no_condition;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rollout_and_drain_spare_the_pod_until_the_user_deletes_it() {
-    let env = TestEnv::start("deleted-pvc", unlinked()).await;
-    four_linked(&env, &Validators::new(4)).await;
+async fn pod_with_deleted_pvc_is_kept_from_rollouts_and_evictions() {
+    let env = TestEnv::start("deleted-pvc", unlinked_mode()).await;
+    create_four_connected(&env, &Validators::new(4)).await;
     let pod_uid = || env.get("pod/validator-1-0").expect("the pod")["metadata"]["uid"].clone();
     let original_uid = pod_uid();
 
@@ -21,8 +24,9 @@ async fn rollout_and_drain_spare_the_pod_until_the_user_deletes_it() {
         "Retain before the pod stops",
     )
     .await;
-    ask_for_new_version(&env, &["validator-1", "validator-2"]);
-    all_have_new_version(&env, &["validator-2"]).await;
+
+    set_new_version(&env, &["validator-1", "validator-2"]);
+    wait_for_new_version(&env, &["validator-2"]).await;
 
     wait_for_condition(
         &env,
@@ -39,9 +43,6 @@ async fn rollout_and_drain_spare_the_pod_until_the_user_deletes_it() {
 
     env.kubectl(&["delete", "pod/validator-1-0"])
         .expect_success("delete the pod");
-    all_have_new_version(&env, &["validator-1"]).await;
-    wait_for("the problem to end", DEFAULT_TIMEOUT, async || {
-        env.reason("validator-1", "StorageHealthy").is_none().then_some(())
-    })
-    .await;
+    wait_for_new_version(&env, &["validator-1"]).await;
+    wait_for_no_condition(&env, "validator-1", "StorageHealthy").await;
 }

@@ -4,22 +4,23 @@
 use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, FOUR, TWO, TestEnv, Validators, wait_for};
 
-use super::peers_list::PeersList;
-use super::{four_linked, linked, unlinked, with_more};
+use super::fixtures::{add_outages, create_four_connected, unlinked_mode, wait_until_four_connected};
+use super::peers_list::PeerListRecorder;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn list_follows_evicted_pods_and_no_validator_is_restarted() {
-    let env = TestEnv::start("evicted", unlinked()).await;
-    let downs = four_linked(&env, &Validators::new(4)).await;
+    let env = TestEnv::start("evicted", unlinked_mode()).await;
+    let outages = create_four_connected(&env, &Validators::new(4)).await;
     let restarts = env.last_restarts(&FOUR);
-    let list = PeersList::watch(&env).await;
+    let list = PeerListRecorder::start(&env).await;
 
+    // An eviction through the API, as by `kubectl drain`.
     wait_for("the budget to allow an eviction", DEFAULT_TIMEOUT, async || {
         let budget = env.get("poddisruptionbudget/stellar-peers")?;
         (budget["status"]["disruptionsAllowed"] == 1).then_some(())
     })
     .await;
-    let drained = env.pod_ip("validator-1");
+    let evicted_ip = env.pod_ip("validator-1");
     let eviction = json!({
         "apiVersion": "policy/v1", "kind": "Eviction",
         "metadata": { "name": "validator-1-0", "namespace": env.namespace() },
@@ -27,10 +28,10 @@ async fn list_follows_evicted_pods_and_no_validator_is_restarted() {
     let path = format!("/api/v1/namespaces/{}/pods/validator-1-0/eviction", env.namespace());
     env.kubectl_with(&["create", "--raw", &path, "-f", "-"], &eviction.to_string())
         .expect_success("evict");
-    followed(&env, "validator-1", drained.as_deref()).await;
+    wait_for_new_address(&env, "validator-1", evicted_ip.as_deref()).await;
 
     // The kubelet writes this status when a machine runs out of memory or disk.
-    let failed = env.pod_ip("validator-2");
+    let failed_ip = env.pod_ip("validator-2");
     let status =
         json!({ "status": { "phase": "Failed", "reason": "Evicted", "message": "The node was low on resource" } });
     let patch = status.to_string();
@@ -42,28 +43,28 @@ async fn list_follows_evicted_pods_and_no_validator_is_restarted() {
         "-p",
         &patch,
     ])
-    .expect_success("fail");
-    followed(&env, "validator-2", failed.as_deref()).await;
+    .expect_success("mark the pod as failed");
+    wait_for_new_address(&env, "validator-2", failed_ip.as_deref()).await;
 
-    linked(&env).await;
+    wait_until_four_connected(&env).await;
     env.wait_for_free_slots().await;
     let history = env.recorder().history();
-    let expected = with_more(&downs, &TWO, 1);
+    let expected = add_outages(&outages, &TWO, 1);
     assert_eq!(history.outage_counts(), expected, "{history}");
     assert_eq!(
         env.last_restarts(&FOUR),
         restarts,
         "the operator restarted no validator"
     );
-    list.assert_at_least(4);
+    list.assert_never_fewer_peers_than(4);
 }
 
 /// Waits until a validator has a new address and the list has it.
-async fn followed(env: &TestEnv, name: &str, before: Option<&str>) {
+async fn wait_for_new_address(env: &TestEnv, name: &str, old_ip: Option<&str>) {
     wait_for("the list to follow the pod", DEFAULT_TIMEOUT, async || {
-        let now = env.pod_ip(name)?;
-        let listed = env.peers().contains(&format!("{now}:11625"));
-        (Some(now.as_str()) != before && listed).then_some(())
+        let ip = env.pod_ip(name)?;
+        let is_listed = env.peers().contains(&format!("{ip}:11625"));
+        (Some(ip.as_str()) != old_ip && is_listed).then_some(())
     })
     .await;
 }

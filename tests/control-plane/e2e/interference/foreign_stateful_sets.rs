@@ -1,15 +1,15 @@
-//! StatefulSets that the operator did not build. It leaves one without its label alone; one that is handed over by the
-//! label but cannot become what the operator builds waits for a person. The status reports both, and neither delays the
-//! other validators.
+//! StatefulSets that the operator did not build. Without the `managed-by` label, the operator leaves them alone. With
+//! the label, those that it cannot update wait for the user. The status reports both, and neither delays the other
+//! validators.
 
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
-use super::peers_list::PeersList;
-use super::{all_have_new_version, ask_for_new_version, wait_for_condition};
+use super::fixtures::{set_new_version, wait_for_condition, wait_for_new_version};
+use super::peers_list::PeerListRecorder;
 
 /// A StatefulSet as a Helm chart makes it, with the name and the labels of a validator.
-fn foreign(name: &str, strategy: &Value) -> Value {
+fn chart_stateful_set(name: &str, strategy: &Value) -> Value {
     let labels = json!({
         "app.kubernetes.io/name": "stellar-node",
         "app.kubernetes.io/instance": name,
@@ -45,36 +45,37 @@ fn generation(env: &TestEnv, name: &str) -> Option<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_stateful_sets_are_reported_and_the_others_get_slots() {
+async fn foreign_stateful_sets_are_reported_and_delay_no_other_validator() {
     let env = TestEnv::start("handed-over", Options::default()).await;
     let validators = Validators::new(7);
     let on_delete = json!({ "type": "OnDelete" });
     let partition = json!({ "type": "RollingUpdate", "rollingUpdate": { "partition": 1 } });
-    let sets = [
-        ("validator-4", &on_delete, false),
-        ("validator-5", &partition, false),
-        ("validator-6", &on_delete, true),
-        ("validator-7", &json!({ "type": "RollingUpdate" }), true),
-    ];
-    for (name, strategy, handed_over) in &sets {
-        let mut set = foreign(name, strategy);
-        if *handed_over {
-            set["metadata"]["labels"]["app.kubernetes.io/managed-by"] = json!("stellar-operator");
-        }
+    let handed_over = |mut set: Value| {
+        set["metadata"]["labels"]["app.kubernetes.io/managed-by"] = json!("stellar-operator");
+        set
+    };
+    for set in [
+        chart_stateful_set("validator-4", &on_delete),
+        chart_stateful_set("validator-5", &partition),
+        handed_over(chart_stateful_set("validator-6", &on_delete)),
+        handed_over(chart_stateful_set("validator-7", &json!({ "type": "RollingUpdate" }))),
+    ] {
         env.apply(&set.to_string());
     }
+    let foreign_names = ["validator-4", "validator-5", "validator-6", "validator-7"];
     env.apply(&validators.manifests(1..=7));
     wait_for("seven peers", DEFAULT_TIMEOUT, async || {
         (env.peers().len() == 7).then_some(())
     })
     .await;
     env.wait_for_free_slots().await;
-    let list = PeersList::watch(&env).await;
-    let downs = env.recorder().history().outage_counts();
-    let generations = sets.map(|(name, ..)| generation(&env, name));
+    let list = PeerListRecorder::start(&env).await;
+    let outages = env.recorder().history().outage_counts();
+    let generations = foreign_names.map(|name| generation(&env, name));
 
-    ask_for_new_version(&env, &THREE);
-    all_have_new_version(&env, &THREE).await;
+    set_new_version(&env, &THREE);
+    wait_for_new_version(&env, &THREE).await;
+
     for name in ["validator-4", "validator-5"] {
         wait_for_condition(&env, name, "Degraded", "NotOurs", "not managed by stellar-operator").await;
     }
@@ -88,13 +89,13 @@ async fn foreign_stateful_sets_are_reported_and_the_others_get_slots() {
     )
     .await;
     let history = env.recorder().history();
-    for (name, ..) in sets {
-        assert_eq!(history.outage_counts()[name], downs[name], "{name}:\n{history}");
+    for name in foreign_names {
+        assert_eq!(history.outage_counts()[name], outages[name], "{name}:\n{history}");
     }
     assert_eq!(
-        sets.map(|(name, ..)| generation(&env, name)),
+        foreign_names.map(|name| generation(&env, name)),
         generations,
-        "the operator changed none of them"
+        "the operator changed no foreign StatefulSet"
     );
-    list.assert_at_least(7);
+    list.assert_never_fewer_peers_than(7);
 }

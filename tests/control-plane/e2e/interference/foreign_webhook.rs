@@ -1,21 +1,27 @@
-//! A foreign webhook may change the pod template in any write that it sees, as one that pins digests does. So it must see
-//! no write of the operator outside of a slot.
+//! Another program's webhook, such as one that pins image digests, may change the pod template in any update of a
+//! StatefulSet that it sees. So outside a restart slot, the operator must send no update that such a webhook sees.
 
 use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
+use crate::fixtures::list_manifest;
+
 #[tokio::test(flavor = "multi_thread")]
-async fn the_record_of_a_new_address_does_not_pass_admission_of_stateful_sets() {
+async fn new_address_is_recorded_while_stateful_set_updates_are_denied() {
     let env = TestEnv::start("foreign-webhook", Options::default()).await;
     env.create_stable_network(&Validators::new(2), 2).await;
-    // It refuses the writes that such a webhook would change.
-    let (api, name) = ("admissionregistration.k8s.io/v1", env.namespace());
+
+    // This policy refuses the updates that such a webhook would change.
+    let api = "admissionregistration.k8s.io/v1";
+    let name = env.namespace();
     let policy = json!({
         "apiVersion": api, "kind": "ValidatingAdmissionPolicy", "metadata": { "name": name },
         "spec": {
             "matchConstraints": {
                 "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": name } },
-                "resourceRules": [{ "apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["statefulsets"] }],
+                "resourceRules": [{
+                    "apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["statefulsets"],
+                }],
             },
             "validations": [{ "expression": "false" }],
         },
@@ -24,23 +30,26 @@ async fn the_record_of_a_new_address_does_not_pass_admission_of_stateful_sets() 
         "apiVersion": api, "kind": "ValidatingAdmissionPolicyBinding", "metadata": { "name": name },
         "spec": { "policyName": name, "validationActions": ["Deny"] },
     });
-    let both = json!({ "apiVersion": "v1", "kind": "List", "items": [policy, binding] }).to_string();
-    env.apply(&both);
+    let policy_manifest = list_manifest([policy, binding]);
+    env.apply(&policy_manifest);
     wait_for("the policy to be in force", DEFAULT_TIMEOUT, async || {
         let write = env.kubectl(&["annotate", "--dry-run=server", "statefulset/validator-2", "a=b"]);
         (!write.success).then_some(())
     })
     .await;
 
-    let old = env.pod_ip("validator-2");
+    let old_ip = env.pod_ip("validator-2");
     env.kubectl(&["delete", "pod/validator-2-0", "--force"])
-        .expect_success("the pod");
+        .expect_success("delete the pod");
     wait_for("the new address to be recorded", DEFAULT_TIMEOUT, async || {
-        let new = env.pod_ip("validator-2").filter(|new| Some(new) != old.as_ref())?;
+        let new_ip = env
+            .pod_ip("validator-2")
+            .filter(|new_ip| Some(new_ip) != old_ip.as_ref())?;
         let record = env.get("statefulset/validator-2")?["metadata"]["annotations"]["stellar.org/member"].clone();
-        record.as_str()?.contains(&format!("{new}:")).then_some(())
+        record.as_str()?.contains(&format!("{new_ip}:")).then_some(())
     })
     .await;
-    env.kubectl_with(&["delete", "-f", "-"], &both)
-        .expect_success("the policy");
+
+    env.kubectl_with(&["delete", "-f", "-"], &policy_manifest)
+        .expect_success("delete the policy");
 }

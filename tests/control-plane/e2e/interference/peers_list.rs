@@ -1,4 +1,4 @@
-//! Records every version of the list of peers, so that a test can prove that the list never shrank.
+//! Records the size of every version of the peer list, so that a test can prove that the list never shrank.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,18 +12,18 @@ use tokio::task::JoinHandle;
 
 /// Watches the list of a test's namespace.
 #[derive(Debug)]
-pub(super) struct PeersList {
+pub(super) struct PeerListRecorder {
     sizes: Arc<Mutex<Vec<usize>>>,
     watch: JoinHandle<()>,
 }
 
-impl PeersList {
+impl PeerListRecorder {
     /// Starts the watch.
-    pub(super) async fn watch(env: &TestEnv) -> Self {
+    pub(super) async fn start(env: &TestEnv) -> Self {
         let api: Api<ConfigMap> = Api::namespaced(env.cluster().client().await, env.namespace());
         let name = format!("metadata.name={}", labels::DEFAULT_PEERS_CONFIG_MAP);
         let sizes: Arc<Mutex<Vec<usize>>> = Arc::default();
-        let noted = Arc::clone(&sizes);
+        let recorded = Arc::clone(&sizes);
         let watch = tokio::spawn(async move {
             let mut events = watcher(api, watcher::Config::default().fields(&name)).boxed();
             while let Some(event) = events.next().await {
@@ -33,25 +33,25 @@ impl PeersList {
                     Ok(Event::Init | Event::InitDone) => continue,
                     Err(error) => panic!("the watch of the list broke off: {error}"),
                 };
-                noted.lock().expect("the lock is not poisoned").push(size);
+                recorded.lock().expect("the lock is not poisoned").push(size);
             }
         });
         Self { sizes, watch }
     }
 
     /// Asserts that the list existed all the time and never had fewer peers than this.
-    pub(super) fn assert_at_least(&self, expected: usize) {
+    pub(super) fn assert_never_fewer_peers_than(&self, min_peers: usize) {
         assert!(!self.watch.is_finished(), "the watch of the list broke off");
         let sizes = self.sizes.lock().expect("the lock is not poisoned").clone();
-        assert!(!sizes.is_empty(), "there is a list");
+        assert!(!sizes.is_empty(), "no list was recorded");
         assert!(
-            sizes.iter().all(|size| *size >= expected),
+            sizes.iter().all(|size| *size >= min_peers),
             "peers in the list: {sizes:?}"
         );
     }
 }
 
-impl Drop for PeersList {
+impl Drop for PeerListRecorder {
     fn drop(&mut self) {
         self.watch.abort();
     }

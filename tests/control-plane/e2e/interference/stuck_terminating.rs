@@ -4,14 +4,14 @@
 use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, FOUR, TestEnv, Validators, wait_for};
 
-use super::actions::HeldPod;
-use super::peers_list::PeersList;
-use super::{
-    all_have_new_version, ask_for_new_version, assert_one_at_a_time, condition, has_new_version, holder, linked,
-    unlinked, wait_for_condition, with_more,
+use super::fixtures::{
+    add_outages, has_new_version, set_new_version, slot_holder, unlinked_mode, wait_for_condition,
+    wait_for_new_version, wait_until_four_connected,
 };
+use super::peers_list::PeerListRecorder;
+use crate::fixtures::{StuckPod, assert_one_down_at_a_time_except, find_condition, list_manifest, wait_until_voting};
 
-const OTHERS: [&str; 2] = ["validator-5", "validator-6"];
+const OTHER_NETWORK: [&str; 2] = ["validator-5", "validator-6"];
 
 /// Four validators of one network and two of another.
 fn two_networks() -> String {
@@ -26,27 +26,23 @@ fn two_networks() -> String {
         }
         items.extend([validators.secret(number), node]);
     }
-    json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string()
+    list_manifest(items)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stuck_pod_keeps_its_slot_and_is_named_while_another_network_continues() {
-    let env = TestEnv::start("stuck-terminating", unlinked().with("--rollout-deadline", "5s")).await;
+async fn stuck_pod_stalls_its_network_while_another_network_continues() {
+    let env = TestEnv::start("stuck-terminating", unlinked_mode().with("--rollout-deadline", "5s")).await;
     env.apply(&two_networks());
-    linked(&env).await;
-    wait_for("the other network", DEFAULT_TIMEOUT, async || {
-        let voting = env.recorder().history().voting();
-        OTHERS.iter().all(|name| voting.contains(*name)).then_some(())
-    })
-    .await;
+    wait_until_four_connected(&env).await;
+    wait_until_voting(&env, &OTHER_NETWORK).await;
     env.wait_for_free_slots().await;
-    let downs = env.recorder().history().outage_counts();
-    let list = PeersList::watch(&env).await;
+    let outages = env.recorder().history().outage_counts();
+    let list = PeerListRecorder::start(&env).await;
 
-    let held = HeldPod::of(&env, "validator-1");
-    ask_for_new_version(&env, &FOUR);
-    wait_for("its slot", DEFAULT_TIMEOUT, async || {
-        (holder(&env)? == "validator-1").then_some(())
+    let stuck_pod = StuckPod::new(&env, "validator-1");
+    set_new_version(&env, &FOUR);
+    wait_for("validator-1 to get the slot", DEFAULT_TIMEOUT, async || {
+        (slot_holder(&env)? == "validator-1").then_some(())
     })
     .await;
     for name in FOUR {
@@ -59,54 +55,58 @@ async fn a_stuck_pod_keeps_its_slot_and_is_named_while_another_network_continues
         )
         .await;
     }
-    ask_for_new_version(&env, &OTHERS);
+
+    // The other network has its own slots.
+    set_new_version(&env, &OTHER_NETWORK);
     wait_for(
         "the other network to have its new version",
         DEFAULT_TIMEOUT,
         async || {
             let voting = env.recorder().history().voting();
-            let there = |name: &&str| voting.contains(*name) && has_new_version(&env, name);
-            OTHERS.iter().all(there).then_some(())
+            let is_updated = |name: &&str| voting.contains(*name) && has_new_version(&env, name);
+            OTHER_NETWORK.iter().all(is_updated).then_some(())
         },
     )
     .await;
-    for name in OTHERS {
-        // On a slow machine its own restart may exceed the short deadline of this test, too.
-        let told = condition(&env, name, "RolloutStalled").unwrap_or_default();
-        let message = told["message"].as_str().unwrap_or_default();
+    for name in OTHER_NETWORK {
+        // On a slow machine this validator's own restart may exceed the short deadline of this test, too.
+        let stalled = find_condition(&env, name, "RolloutStalled").unwrap_or_default();
+        let message = stalled["message"].as_str().unwrap_or_default();
         assert!(
             !message.contains("/validator-1 "),
             "{name} belongs to the other network: {message}"
         );
     }
+
     let history = env.recorder().history();
     assert_eq!(
         history.outage_counts(),
-        with_more(&with_more(&downs, &OTHERS, 1), &["validator-1"], 1),
+        add_outages(&add_outages(&outages, &OTHER_NETWORK, 1), &["validator-1"], 1),
         "no other member restarted:\n{history}"
     );
     let events = env.get("events.events.k8s.io").expect("Events");
-    let is_said = |event: &serde_json::Value| event["reason"] == "DeadlineExceeded";
+    let is_deadline_event = |event: &serde_json::Value| event["reason"] == "DeadlineExceeded";
     assert!(
         events["items"]
             .as_array()
-            .is_some_and(|events| events.iter().any(is_said))
+            .is_some_and(|events| events.iter().any(is_deadline_event))
     );
 
-    drop(held);
-    all_have_new_version(&env, &FOUR).await;
+    // Once the pod can terminate, the rollout completes.
+    drop(stuck_pod);
+    wait_for_new_version(&env, &FOUR).await;
     wait_for("the stall to be over", DEFAULT_TIMEOUT, async || {
         FOUR.iter()
-            .all(|name| condition(&env, name, "RolloutStalled").is_none())
+            .all(|name| find_condition(&env, name, "RolloutStalled").is_none())
             .then_some(())
     })
     .await;
     let history = env.recorder().history();
     assert_eq!(
         history.outage_counts(),
-        with_more(&with_more(&downs, &OTHERS, 1), &FOUR, 1),
+        add_outages(&add_outages(&outages, &OTHER_NETWORK, 1), &FOUR, 1),
         "{history}"
     );
-    assert_one_at_a_time(&env, &OTHERS);
-    list.assert_at_least(4);
+    assert_one_down_at_a_time_except(&history, &OTHER_NETWORK);
+    list.assert_never_fewer_peers_than(4);
 }
