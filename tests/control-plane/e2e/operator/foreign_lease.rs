@@ -5,7 +5,7 @@ use stellar_k8s::labels;
 use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_of_another_program_is_named_until_it_is_deleted() {
+async fn operator_is_not_ready_until_the_foreign_lease_is_deleted() {
     let env = TestEnv::without_operator("lease-foreign").await;
     let lease = json!({
         "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
@@ -13,10 +13,11 @@ async fn a_lease_of_another_program_is_named_until_it_is_deleted() {
         "spec": { "holderIdentity": "another", "leaseDurationSeconds": 1 },
     });
     env.apply(&lease.to_string());
+
     let mut operator = env.replica(&Options::default(), env.webhook_port());
     wait_for("/readyz to name the Lease", DEFAULT_TIMEOUT, async || {
-        let answer = operator.readyz().await;
-        (answer.contains(labels::LEADER_LEASE) && answer.contains("delete the Lease")).then_some(())
+        let response = operator.readyz().await;
+        (response.contains(labels::LEADER_LEASE) && response.contains("delete the Lease")).then_some(())
     })
     .await;
     let stored = env.get(&format!("lease/{}", labels::LEADER_LEASE)).expect("the Lease");

@@ -4,15 +4,19 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use serde_json::json;
 use test_kit::{Call, DEFAULT_TIMEOUT, FOUR, Operator, Options, Proxy, RequestAction, TestEnv, Validators, wait_for};
+
+use crate::fixtures::{merge_patch, try_patch_spec};
 
 /// The samples that a running operator exports.
 struct Samples(Vec<(String, f64)>);
 
 impl Samples {
-    async fn of(operator: &Operator) -> (Self, String) {
-        let answer = operator.metrics().await;
-        let (_, text) = answer.split_once("\r\n\r\n").expect("an HTTP answer");
+    /// Returns the samples and the text that they were parsed from.
+    async fn scrape(operator: &Operator) -> (Self, String) {
+        let response = operator.metrics().await;
+        let (_, text) = response.split_once("\r\n\r\n").expect("an HTTP response");
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let samples = lines.map(|line| {
             let (name, value) = line.rsplit_once(' ').expect("name and value");
@@ -24,14 +28,14 @@ impl Samples {
     /// The sum of the samples of this name that have all these labels; `None` if there is none.
     fn sum(&self, name: &str, labels: &[&str]) -> Option<f64> {
         let prefix = format!("stellar_operator_{name}");
-        let has = |sample: &str| {
-            let (found, rest) = sample.split_once('{').unwrap_or((sample, ""));
-            found == prefix && labels.iter().all(|label| rest.contains(label))
+        let is_match = |sample: &str| {
+            let (sample_name, rest) = sample.split_once('{').unwrap_or((sample, ""));
+            sample_name == prefix && labels.iter().all(|label| rest.contains(label))
         };
         let values: Vec<f64> = self
             .0
             .iter()
-            .filter(|(sample, _)| has(sample))
+            .filter(|(sample, _)| is_match(sample))
             .map(|(_, value)| *value)
             .collect();
         (!values.is_empty()).then(|| values.iter().sum())
@@ -44,33 +48,32 @@ async fn metrics_count_joins_restarts_and_calls() {
     let operator = env.ready_replica(&Options::default()).await;
     let validators = Validators::new(4);
     env.create_stable_network(&validators, 3).await;
-    let (before, _) = Samples::of(&operator).await;
+    let (before, _) = Samples::scrape(&operator).await;
     let restarts = |samples: &Samples| {
         samples
             .sum("restarts_total", &[r#"cause="PeersChanged""#])
             .unwrap_or_default()
     };
 
+    // One join, which restarts three validators, and one refused change.
     env.apply(&validators.manifests([4]));
     env.wait_until_converged(&FOUR).await;
     env.wait_for_free_slots().await;
-    let denied = env.kubectl(&[
-        "patch",
-        "stellarnode/validator-4",
-        "--type=merge",
-        "-p",
-        r#"{"spec":{"validatorConfig":{"peerPort":11626}}}"#,
-    ]);
+    let denied = try_patch_spec(
+        &env,
+        "validator-4",
+        &json!({ "validatorConfig": { "peerPort": 11626 } }),
+    );
     assert!(!denied.success, "{denied:?}");
 
     let group = format!(r#"namespace="{}",configmap="stellar-peers""#, env.namespace());
     let group = group.as_str();
-    let seen = wait_for("the metrics to settle", DEFAULT_TIMEOUT, async || {
-        let (samples, text) = Samples::of(&operator).await;
-        let done = samples.sum("turns", &[]) == Some(0.0) && samples.sum("voting_members", &[group]) == Some(4.0);
-        done.then_some((samples, text))
+    let settled = wait_for("the metrics to settle", DEFAULT_TIMEOUT, async || {
+        let (samples, text) = Samples::scrape(&operator).await;
+        let is_settled = samples.sum("turns", &[]) == Some(0.0) && samples.sum("voting_members", &[group]) == Some(4.0);
+        is_settled.then_some((samples, text))
     });
-    let (samples, text) = seen.await;
+    let (samples, text) = settled.await;
     assert_eq!(restarts(&samples) - restarts(&before), 3.0, "{text}");
     for (name, labels, value) in [
         ("members", group, 4.0),
@@ -83,10 +86,11 @@ async fn metrics_count_joins_restarts_and_calls() {
         assert_eq!(samples.sum(name, &[labels]), Some(value), "{name} {labels}\n{text}");
     }
     assert_eq!(samples.sum("pending_restarts", &[group]), None, "{text}");
+
     for (name, labels) in [
         ("list_writes_total", r#"result="written""#),
         ("admission_reviews_total", r#"path="mutate",outcome="allowed""#),
-        // The API server may ask twice about one change.
+        // The API server may call the webhook twice for one change.
         ("admission_reviews_total", r#"path="validate",outcome="denied""#),
         ("admission_review_duration_seconds_count", r#"path="validate""#),
         ("discovery_duration_seconds_count", ""),
@@ -98,6 +102,7 @@ async fn metrics_count_joins_restarts_and_calls() {
     ] {
         assert!(samples.sum(name, &[labels]) > Some(0.0), "{name} {labels}\n{text}");
     }
+
     #[allow(clippy::cast_precision_loss, reason = "seconds since 1970 are far below 2^52")]
     let now = stellar_k8s::util::clock::now().as_second() as f64;
     for certificate in ["leaf", "ca"] {
@@ -105,33 +110,32 @@ async fn metrics_count_joins_restarts_and_calls() {
         let expiry = samples.sum("certificate_expiry_timestamp_seconds", &[&label]);
         assert!(expiry > Some(now), "{certificate}: {expiry:?}");
     }
-    passes_promtool(&text);
+    assert_passes_promtool(&text);
 
     // The metrics of a deleted group disappear.
     env.kubectl(&["delete", "stellarnodes", "--all"])
         .expect_success("delete");
     wait_for("the group's metrics to disappear", DEFAULT_TIMEOUT, async || {
-        let (samples, _) = Samples::of(&operator).await;
+        let (samples, _) = Samples::scrape(&operator).await;
         samples.sum("members", &[group]).is_none().then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_conflict_counts_as_a_failure_only_if_it_lasts() {
+async fn write_conflict_counts_as_a_failure_only_if_it_repeats() {
     let env = TestEnv::without_operator("metrics-conflict").await;
     let proxy = Proxy::start(env.cluster()).await;
     let operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     env.create_stable_network(&Validators::new(2), 2).await;
     let failures = async || {
-        let (samples, _) = Samples::of(&operator).await;
+        let (samples, _) = Samples::scrape(&operator).await;
         let lists = samples.sum("list_writes_total", &[r#"result="failed""#]);
         (lists, samples.sum("discovery_failures_total", &[]))
     };
     let damage_list = || {
-        let edit = r#"{"data":{"KNOWN_PEERS":"192.0.2.1:11625"}}"#;
-        env.kubectl(&["patch", "configmap/stellar-peers", "--type=merge", "-p", edit])
-            .expect_success("edit");
+        let edit = json!({ "data": { "KNOWN_PEERS": "192.0.2.1:11625" } });
+        merge_patch(&env, "configmap/stellar-peers", &edit);
     };
     let writes_list = |call: &Call| call.is_write() && call.path.contains("/configmaps/stellar-peers");
     let conflict_if = |conflict: bool| {
@@ -141,7 +145,8 @@ async fn a_conflict_counts_as_a_failure_only_if_it_lasts() {
             RequestAction::Pass
         }
     };
-    let (before, list) = (failures().await, env.peers());
+    let before = failures().await;
+    let list = env.peers();
 
     let is_first = AtomicBool::new(true);
     proxy.set_handler(move |call| conflict_if(writes_list(call) && is_first.swap(false, Ordering::Relaxed)));
@@ -155,14 +160,14 @@ async fn a_conflict_counts_as_a_failure_only_if_it_lasts() {
     proxy.set_handler(move |call| conflict_if(writes_list(call)));
     damage_list();
     wait_for("both metrics to count the conflicts", DEFAULT_TIMEOUT, async || {
-        let now = failures().await;
-        (now.0 > before.0 && now.1 > before.1).then_some(())
+        let (list_failures, discovery_failures) = failures().await;
+        (list_failures > before.0 && discovery_failures > before.1).then_some(())
     })
     .await;
 }
 
 /// Runs `promtool check metrics`, which checks names, units and help texts.
-fn passes_promtool(text: &str) {
+fn assert_passes_promtool(text: &str) {
     let mut promtool = Command::new("promtool")
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
@@ -170,10 +175,10 @@ fn passes_promtool(text: &str) {
         .stderr(Stdio::piped())
         .spawn()
         .expect("promtool; run this with: make e2e");
-    let mut stdin = promtool.stdin.take().expect("its input");
-    stdin.write_all(text.as_bytes()).expect("it reads");
+    let mut stdin = promtool.stdin.take().expect("piped input");
+    stdin.write_all(text.as_bytes()).expect("promtool reads its input");
     drop(stdin);
-    let output = promtool.wait_with_output().expect("it ends");
+    let output = promtool.wait_with_output().expect("promtool exits");
     assert!(
         output.status.success() && output.stderr.is_empty(),
         "{}\n{text}",

@@ -1,4 +1,4 @@
-//! The operator's cost at rest, its log and its metrics.
+//! The operator as a process: its API calls when idle, its Lease, its log, its metrics and its watches.
 
 mod at_rest;
 mod foreign_lease;

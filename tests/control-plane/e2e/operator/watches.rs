@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, Operator, Options, Proxy, RequestAction, TWO, TestEnv, Validators, wait_for};
 
+use crate::fixtures::{patch_spec, wait_for_object};
+
 /// The log line of a new leader whose cache is old.
-const WAITS: &str = "lags behind the API server; the new leader waits";
+const STALE_CACHE_MESSAGE: &str = "lags behind the API server; the new leader waits";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_that_ends_continues_without_a_failure() {
+async fn closed_watches_are_reopened_without_logging_a_failure() {
     let env = TestEnv::without_operator("watches-end").await;
     let proxy = Proxy::start(env.cluster()).await;
     let watches: Arc<Mutex<BTreeMap<String, usize>>> = Arc::default();
-    let seen = Arc::clone(&watches);
+    let counter = Arc::clone(&watches);
     proxy.set_handler(move |call| {
         if call.path.contains("watch=true") {
             // The same watch starts at another version each time.
@@ -22,11 +25,12 @@ async fn a_watch_that_ends_continues_without_a_failure() {
                 .path
                 .split('&')
                 .filter(|part| !part.starts_with("resourceVersion="));
-            *seen.lock().unwrap().entry(watch.collect()).or_default() += 1;
+            *counter.lock().unwrap().entry(watch.collect()).or_default() += 1;
         }
         RequestAction::Pass
     });
     let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
+
     wait_for("each watch to be opened twice", DEFAULT_TIMEOUT, async || {
         // As the API server does when their time is over.
         proxy.close_watches();
@@ -35,21 +39,24 @@ async fn a_watch_that_ends_continues_without_a_failure() {
         (watches.len() > 10 && watches.values().all(|times| *times > 1)).then_some(())
     })
     .await;
+
     let log = env.log();
     assert!(!log.contains("a watch failed"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_that_hangs_is_replaced() {
+async fn stalled_watches_are_replaced_and_the_list_is_updated() {
     let env = TestEnv::without_operator("watches-hang").await;
     let proxy = Proxy::start(env.cluster()).await;
     let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     env.create_stable_network(&Validators::new(2), 2).await;
     let before = env.peers();
+
     proxy.stall_watches();
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
-        .expect_success("a pod");
-    wait_for("the list to follow", DEFAULT_TIMEOUT, async || {
+        .expect_success("delete the pod");
+
+    wait_for("the list to have the new address", DEFAULT_TIMEOUT, async || {
         let peers = env.peers();
         (peers != before && Some(peers) == env.addresses(&TWO)).then_some(())
     })
@@ -57,97 +64,99 @@ async fn a_watch_that_hangs_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_does_not_stop_a_validator_for_an_old_spec() {
+async fn new_leader_does_not_stop_a_validator_for_a_stale_cached_spec() {
     let env = TestEnv::without_operator("watches-old").await;
     let options = Options::default().with("--restart", "never");
     let leader = env.ready_replica(&options).await;
     env.apply(&Validators::new(2).manifests([1]));
-    wait_for("its StatefulSet", DEFAULT_TIMEOUT, async || {
-        env.get("statefulset/validator-1")
-    })
-    .await;
+    wait_for_object(&env, "statefulset/validator-1").await;
     let set = || env.get("statefulset/validator-1").expect("a StatefulSet");
-    scale(&env, 0).await;
+    scale_first_validator(&env, 0).await;
 
     // The standby replica lists the suspended validator, and does not learn that it was resumed.
-    let (proxy, _standby) = lagging_standby(&env, &options, "stellarnodes").await;
-    scale(&env, 1).await;
+    let (proxy, _standby) = start_standby_with_stale_cache(&env, &options, "stellarnodes").await;
+    scale_first_validator(&env, 1).await;
     drop(leader);
     let generation = set()["metadata"]["generation"].clone();
 
-    // A reconcile would scale to 0 before it makes the Service.
+    // A reconcile would scale to 0 before it creates the Service.
     let service = "service/validator-1-headless";
-    env.kubectl(&["delete", service]).expect_success("the Service");
+    env.kubectl(&["delete", service]).expect_success("delete the Service");
     wait_for("the new leader to wait or to reconcile", DEFAULT_TIMEOUT, async || {
-        (env.log().contains(WAITS) || env.get(service).is_some()).then_some(())
+        (env.log().contains(STALE_CACHE_MESSAGE) || env.get(service).is_some()).then_some(())
     })
     .await;
     proxy.set_handler(|_| RequestAction::Pass);
-    wait_for("the new leader to reconcile", DEFAULT_TIMEOUT, async || {
-        env.get(service)
-    })
-    .await;
+    wait_for_object(&env, service).await;
+
     assert_eq!(set()["metadata"]["generation"], generation);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_keeps_a_member_that_is_not_in_its_cache() {
+async fn new_leader_keeps_a_member_that_is_not_in_its_cache() {
     let env = TestEnv::without_operator("watches-new").await;
     let options = Options::default().with("--restart", "never");
     let leader = env.ready_replica(&options).await;
-    let (proxy, _standby) = lagging_standby(&env, &options, "stellarnodes").await;
+    let (proxy, _standby) = start_standby_with_stale_cache(&env, &options, "stellarnodes").await;
     env.apply(&Validators::new(2).manifests([1, 2]));
-    list_survives_failover(&env, leader, &proxy).await;
+
+    assert_list_survives_failover(&env, leader, &proxy).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_keeps_a_member_whose_cached_stateful_set_is_scaled_down() {
+async fn new_leader_keeps_a_member_whose_cached_stateful_set_is_scaled_down() {
     let env = TestEnv::without_operator("watches-set").await;
     let options = Options::default().with("--restart", "never");
     let leader = env.ready_replica(&options).await;
     env.apply(&Validators::new(2).manifests([1, 2]));
-    scale(&env, 0).await;
-    let (proxy, _standby) = lagging_standby(&env, &options, "statefulsets").await;
-    scale(&env, 1).await;
-    list_survives_failover(&env, leader, &proxy).await;
+    scale_first_validator(&env, 0).await;
+    let (proxy, _standby) = start_standby_with_stale_cache(&env, &options, "statefulsets").await;
+    scale_first_validator(&env, 1).await;
+
+    assert_list_survives_failover(&env, leader, &proxy).await;
 }
 
-/// Stops the leader once both validators are listed. The next leader must keep the list, and work when its watch does.
-async fn list_survives_failover(env: &TestEnv, leader: Operator, proxy: &Proxy) {
-    wait_for("both to be listed", DEFAULT_TIMEOUT, async || {
+/// Stops the leader once both validators are listed. The next leader must keep the list while its cache is stale, and
+/// update the list once its watch works again.
+async fn assert_list_survives_failover(env: &TestEnv, leader: Operator, proxy: &Proxy) {
+    wait_for("both validators to be listed", DEFAULT_TIMEOUT, async || {
         (Some(env.peers()) == env.addresses(&TWO)).then_some(())
     })
     .await;
     let list = || env.get("configmap/stellar-peers").map(|list| list["data"].clone());
     let before = list();
+
     drop(leader);
     wait_for("the new leader to wait or to write", DEFAULT_TIMEOUT, async || {
-        (env.log().contains(WAITS) || list() != before).then_some(())
+        (env.log().contains(STALE_CACHE_MESSAGE) || list() != before).then_some(())
     })
     .await;
     assert_eq!(list(), before);
+
     proxy.set_handler(|_| RequestAction::Pass);
-    let old = env.peers();
+    let old_addresses = env.peers();
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
-        .expect_success("a pod");
+        .expect_success("delete the pod");
     wait_for("the new leader to write the list", DEFAULT_TIMEOUT, async || {
-        env.addresses(&TWO).filter(|new| *new != old && env.peers() == *new)
+        env.addresses(&TWO)
+            .filter(|new| *new != old_addresses && env.peers() == *new)
     })
     .await;
 }
 
-/// A standby replica that has listed this kind, and sees none of its changes.
-async fn lagging_standby(env: &TestEnv, options: &Options, plural: &str) -> (Proxy, Operator) {
+/// Starts a standby replica that lists the resource `plural` once, and sees none of its changes.
+async fn start_standby_with_stale_cache(env: &TestEnv, options: &Options, plural: &str) -> (Proxy, Operator) {
     let proxy = Proxy::start(env.cluster()).await;
     let path = format!("/{plural}?");
-    proxy.set_handler(
-        move |call| match call.path.contains(&path) && call.path.contains("watch=true") {
-            true => RequestAction::Refused(403),
-            false => RequestAction::Pass,
-        },
-    );
+    proxy.set_handler(move |call| {
+        if call.path.contains(&path) && call.path.contains("watch=true") {
+            RequestAction::Refused(403)
+        } else {
+            RequestAction::Pass
+        }
+    });
     let mut standby = env.standby_behind(options, &proxy);
-    wait_for("its caches", DEFAULT_TIMEOUT, async || {
+    wait_for("the standby replica to fill its caches", DEFAULT_TIMEOUT, async || {
         standby.is_ready().await.then_some(())
     })
     .await;
@@ -155,10 +164,8 @@ async fn lagging_standby(env: &TestEnv, options: &Options, plural: &str) -> (Pro
 }
 
 /// Suspends or resumes the first validator, and waits until its StatefulSet has these replicas.
-async fn scale(env: &TestEnv, replicas: i32) {
-    let patch = format!(r#"{{"spec":{{"suspended":{}}}}}"#, replicas == 0);
-    env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &patch])
-        .expect_success("the spec");
+async fn scale_first_validator(env: &TestEnv, replicas: i32) {
+    patch_spec(env, "validator-1", &json!({ "suspended": replicas == 0 }));
     wait_for("the StatefulSet to follow", DEFAULT_TIMEOUT, async || {
         (env.get("statefulset/validator-1")?["spec"]["replicas"] == replicas).then_some(())
     })
@@ -166,29 +173,32 @@ async fn scale(env: &TestEnv, replicas: i32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namespace_that_cannot_be_watched_holds_up_no_other() {
+async fn namespace_that_cannot_be_watched_does_not_block_another() {
     let env = TestEnv::without_operator("watches-one").await;
-    // The operator has no rights there.
+    // The operator has no rights in `default`.
     let options = Options::default().with("--namespace", &format!("{},default", env.namespace()));
     let _operator = env.replica(&options, env.webhook_port());
     env.delete_validating_webhook();
+
     wait_for("a validator to be accepted", DEFAULT_TIMEOUT, async || {
         let applied = env.kubectl_with(&["apply", "-f", "-"], &Validators::new(2).manifests([1, 2]));
         applied.success.then_some(())
     })
     .await;
-    wait_for("both to be listed", DEFAULT_TIMEOUT, async || {
+
+    wait_for("both validators to be listed", DEFAULT_TIMEOUT, async || {
         (Some(env.peers()) == env.addresses(&TWO)).then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_keeps_the_address_of_a_pod_that_is_not_in_its_cache() {
+async fn new_leader_keeps_the_address_of_a_pod_that_is_not_in_its_cache() {
     let env = TestEnv::without_operator("watches-pod").await;
     let options = Options::default().with("--restart", "never").with("--grace", "0s");
     let leader = env.ready_replica(&options).await;
-    let (proxy, _standby) = lagging_standby(&env, &options, "pods").await;
+    let (proxy, _standby) = start_standby_with_stale_cache(&env, &options, "pods").await;
     env.apply(&Validators::new(2).manifests([1, 2]));
-    list_survives_failover(&env, leader, &proxy).await;
+
+    assert_list_survives_failover(&env, leader, &proxy).await;
 }
