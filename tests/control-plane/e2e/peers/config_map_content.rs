@@ -7,8 +7,9 @@ use test_kit::{Options, THREE, TestEnv, Validators};
 async fn config_map_has_the_current_addresses_in_each_format() {
     let env = TestEnv::start("config-map", Options::default()).await;
     env.cold_start(&Validators::new(3), 3).await;
+
     let addresses = env.addresses(&THREE).expect("each has a pod");
-    let list = env.get("configmap/stellar-peers").expect("it is there");
+    let list = env.get("configmap/stellar-peers").expect("the ConfigMap");
     let text = |key: &str| list["data"][key].as_str().unwrap_or_else(|| panic!("{key}: {list}"));
 
     let lines: Vec<&str> = text("KNOWN_PEERS").lines().collect();
@@ -36,9 +37,9 @@ async fn config_map_has_the_current_addresses_in_each_format() {
         list["metadata"]["labels"]["app.kubernetes.io/managed-by"],
         "stellar-operator"
     );
-    let secrets = list["data"].to_string();
+    let all_data = list["data"].to_string();
     assert!(
-        !secrets.contains("SECRET") && !secrets.contains("SEED"),
-        "addresses only: {secrets}"
+        !all_data.contains("SECRET") && !all_data.contains("SEED"),
+        "addresses only: {all_data}"
     );
 }

@@ -12,7 +12,7 @@ use test_kit::{FOUR, Options, TestEnv, Validators, plain_sample};
 
 /// The keys that stellar-core reads in each table (`Config.cpp`: `loadQset`, `parseHomeDomains`, `parseValidators`,
 /// `processConfig`).
-const TABLES: [(&str, &[&str]); 4] = [
+const TABLE_KEYS: [(&str, &[&str]); 4] = [
     ("QUORUM_SET", &["THRESHOLD_PERCENT", "VALIDATORS"]),
     ("HOME_DOMAINS", &["HOME_DOMAIN", "QUALITY"]),
     (
@@ -22,7 +22,7 @@ const TABLES: [(&str, &[&str]); 4] = [
     ("HISTORY", &["get", "put", "mkdir"]),
 ];
 /// The keys that a validator needs.
-const NEEDED: [&str; 8] = [
+const REQUIRED_KEYS: [&str; 8] = [
     "NETWORK_PASSPHRASE",
     "NODE_SEED",
     "NODE_IS_VALIDATOR",
@@ -34,36 +34,38 @@ const NEEDED: [&str; 8] = [
 ];
 
 /// Checks a file against stellar-core's rules twice: line by line with a parser of this test, and with the library.
-fn hold_to_the_rules(file: &Path, seed: &str) {
-    let mode = fs::metadata(file).expect("it was rendered").permissions().mode();
-    assert_eq!(mode & 0o777, 0o600, "only the owner can read it");
-    let text = fs::read_to_string(file).expect("it was rendered");
+fn assert_valid_core_config(file: &Path, seed: &str) {
+    let mode = fs::metadata(file).expect("the rendered config").permissions().mode();
+    assert_eq!(mode & 0o777, 0o600, "only the owner can read the file");
+
+    let text = fs::read_to_string(file).expect("the rendered config");
     let mut table: Option<&str> = None;
-    let mut seen = BTreeSet::new();
-    let mut at_the_top = BTreeSet::new();
+    let mut keys_in_table = BTreeSet::new();
+    let mut top_level_keys = BTreeSet::new();
     for line in text.lines().filter(|line| !line.is_empty()) {
         if line.starts_with('[') {
             let name = line.trim_matches(['[', ']']).split('.').next().unwrap();
             table = Some(name);
-            seen.clear();
+            keys_in_table.clear();
             continue;
         }
         let (key, _) = line.split_once('=').unwrap_or_else(|| panic!("{line} has no key"));
-        assert!(seen.insert(key), "{key} is given twice");
+        assert!(keys_in_table.insert(key), "{key} is given twice");
         match table {
-            None => assert!(at_the_top.insert(key)),
+            None => assert!(top_level_keys.insert(key)),
             Some(name) => {
-                let (_, keys) = TABLES.iter().find(|(known, _)| *known == name).expect(name);
+                let (_, keys) = TABLE_KEYS.iter().find(|(known, _)| *known == name).expect(name);
                 assert!(keys.contains(&key), "[{name}] has the unknown key {key}");
             }
         }
     }
-    for key in NEEDED {
-        assert!(at_the_top.contains(key), "{key} is missing");
+    for key in REQUIRED_KEYS {
+        assert!(top_level_keys.contains(key), "{key} is missing");
     }
+
     // Remove what render-config adds, so that it can render the file again.
-    let own = |line: &&str| !line.starts_with("NODE_SEED=") && !line.starts_with("KNOWN_PEERS=");
-    let base: Vec<&str> = text.lines().filter(own).collect();
+    let is_base_line = |line: &&str| !line.starts_with("NODE_SEED=") && !line.starts_with("KNOWN_PEERS=");
+    let base: Vec<&str> = text.lines().filter(is_base_line).collect();
     let base = base.join("\n");
     let node = NodeId::new("stellar", "anybody");
     let sources = Sources {
@@ -77,27 +79,31 @@ fn hold_to_the_rules(file: &Path, seed: &str) {
         keys: Keys::Listed,
         archives: None,
     };
-    let again = render(&sources, &Seed::parse(seed).expect("a seed")).expect("stellar-core takes it");
+    let rendered_again = render(&sources, &Seed::parse(seed).expect("a seed")).expect("a valid config");
     let lines = |text: &str| -> BTreeSet<String> {
         let lines = text.lines().filter(|line| !line.starts_with("KNOWN_PEERS="));
         lines.map(str::to_owned).collect()
     };
-    assert_eq!(lines(&again), lines(&text));
+    assert_eq!(lines(&rendered_again), lines(&text));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_config_lists_the_other_validators_and_not_its_own() {
+async fn each_config_lists_the_other_validators_and_not_itself() {
     let env = TestEnv::start("rendered", Options::default()).await;
     let validators = Validators::new(4);
     env.cold_start(&validators, 4).await;
-    for (number, name) in (1..).zip(FOUR) {
-        let peers = env.rendered_peers(name).expect("it was rendered");
-        let own = format!("{}:11625", env.pod_ip(name).expect("its pod has an address"));
-        assert_eq!(peers.len(), 3, "{name}: {peers:?}");
-        assert!(!peers.contains(&own), "{name} has its own address {own}: {peers:?}");
 
-        let config = env.rendered_config(&format!("{name}-0")).expect("it was rendered");
-        hold_to_the_rules(&env.rendered_file(&format!("{name}-0")), validators.seed(number));
+    for (number, name) in (1..).zip(FOUR) {
+        let peers = env.rendered_peers(name).expect("the rendered config");
+        let own_address = format!("{}:11625", env.pod_ip(name).expect("its pod has an address"));
+        assert_eq!(peers.len(), 3, "{name}: {peers:?}");
+        assert!(
+            !peers.contains(&own_address),
+            "{name} has its own address {own_address}: {peers:?}"
+        );
+
+        let config = env.rendered_config(&format!("{name}-0")).expect("the rendered config");
+        assert_valid_core_config(&env.rendered_file(&format!("{name}-0")), validators.seed(number));
         assert_eq!(config["NETWORK_PASSPHRASE"].as_str(), Some(validators.passphrase()));
         assert_eq!(config["HTTP_PORT"].as_integer(), Some(11626));
         assert_eq!(config["LOG_FILE_PATH"].as_str(), Some(""));
@@ -126,6 +132,7 @@ async fn sample_validator_becomes_ready_with_the_config_of_its_network() {
     let env = TestEnv::start("sample", Options::default()).await;
     let validators = Validators::new(1);
     env.apply(&validators.secret(1).to_string());
+
     env.apply(&plain_sample("validator.yaml"));
     env.kubectl(&[
         "wait",
@@ -133,16 +140,21 @@ async fn sample_validator_becomes_ready_with_the_config_of_its_network() {
         "--for=condition=Ready",
         "--timeout=270s",
     ])
-    .expect_success("it to be Ready");
-    let config = env.rendered_config("validator-1-0").expect("it was rendered");
+    .expect_success("the validator becomes Ready");
+
+    let config = env.rendered_config("validator-1-0").expect("the rendered config");
     assert_eq!(
         config["NETWORK_PASSPHRASE"].as_str(),
         Some("Test SDF Network ; September 2015")
     );
-    hold_to_the_rules(&env.rendered_file("validator-1-0"), validators.seed(1));
-    assert_eq!(config["VALIDATORS"].as_array().map(Vec::len), Some(3), "SDF's");
+    assert_valid_core_config(&env.rendered_file("validator-1-0"), validators.seed(1));
+    assert_eq!(
+        config["VALIDATORS"].as_array().map(Vec::len),
+        Some(3),
+        "SDF's three testnet validators"
+    );
     assert!(validators.is_seed_of(1, config["NODE_SEED"].as_str().expect("a seed")));
-    let node = env.get("stellarnode/validator-1").expect("it is there");
+    let node = env.get("stellarnode/validator-1").expect("the StellarNode");
     let endpoint = format!("validator-1-0.validator-1-headless.{}.svc:11625", env.namespace());
     assert_eq!(node["status"]["endpoint"], endpoint);
 }
