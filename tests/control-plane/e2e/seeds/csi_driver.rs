@@ -2,7 +2,9 @@
 //! under the name that the operator knows, and only `render-config` reads it.
 
 use serde_json::{Value, json};
-use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
+use test_kit::{Options, TestEnv, Validators};
+
+use crate::fixtures::wait_for_reason;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn validator_starts_with_the_seed_from_its_csi_driver() {
@@ -28,17 +30,15 @@ async fn validator_starts_with_the_seed_from_its_csi_driver() {
             },
         }),
     );
+
     env.apply(&vault.to_string());
     env.apply(&node.to_string());
-    wait_for("it to vote", DEFAULT_TIMEOUT, async || {
-        (env.reason("validator-1", "Ready")? == "PodReady").then_some(())
-    })
-    .await;
-    let config = env.rendered_config("validator-1-0").expect("it was rendered");
+    wait_for_reason(&env, "validator-1", "Ready", "PodReady").await;
+    let config = env.rendered_config("validator-1-0").expect("the rendered config");
     assert!(validators.is_seed_of(1, config["NODE_SEED"].as_str().expect("a seed")));
 
-    let pod = env.get("pod/validator-1-0").expect("its pod")["spec"].clone();
-    let mounts_it = |container: &&Value| {
+    let pod = env.get("pod/validator-1-0").expect("the pod")["spec"].clone();
+    let mounts_seed = |container: &&Value| {
         let mounts = container["volumeMounts"].as_array().into_iter().flatten();
         mounts.into_iter().any(|mount| mount["mountPath"] == "/mnt/secrets")
     };
@@ -46,15 +46,16 @@ async fn validator_starts_with_the_seed_from_its_csi_driver() {
     let containers = containers.concat();
     let mounting: Vec<&str> = containers
         .iter()
-        .filter(mounts_it)
+        .filter(mounts_seed)
         .filter_map(|container| container["name"].as_str())
         .collect();
     assert_eq!(mounting, ["render-config"]);
+
     let volumes = pod["volumes"].as_array().expect("volumes");
     let csi = volumes
         .iter()
         .find(|volume| volume["csi"].is_object())
-        .expect("its volume")["csi"]
+        .expect("the CSI volume")["csi"]
         .clone();
     assert_eq!(csi["readOnly"], true);
     assert_eq!(csi["volumeAttributes"]["secretProviderClass"], "stellar");

@@ -9,24 +9,29 @@ const KINDS: &str = "stellarnodes,statefulsets,pods,configmaps,services,events,l
                      poddisruptionbudgets,persistentvolumeclaims";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn seed_is_in_no_log_object_argument_or_other_file() {
+async fn seed_appears_only_in_its_secret_and_the_rendered_config() {
     let env = TestEnv::start("seeds-stay", Options::default()).await;
     let validators = Validators::new(2);
     env.cold_start(&validators, 2).await;
+
+    // The webhook objects to a seed that is pasted into a StellarNode, and does not repeat it.
     let pasted = format!("note={}", validators.seed(1));
     let comment =
         serde_json::json!({ "spec": { "validatorConfig": { "coreConfig": format!("# {pasted}") } } }).to_string();
-    for (verb, rest) in [
+    for (verb, arguments) in [
         ("label", &[&*pasted][..]),
         ("annotate", &[&*pasted]),
         ("patch", &["--type=merge", "-p", &comment]),
     ] {
-        let said = env.kubectl(&[&[verb, "stellarnode/validator-1"], rest].concat()).stderr;
+        let stderr = env
+            .kubectl(&[&[verb, "stellarnode/validator-1"], arguments].concat())
+            .stderr;
         assert!(
-            said.contains("holds a secret seed") && !said.contains(validators.seed(1)),
-            "{verb}: {said}"
+            stderr.contains("holds a secret seed") && !stderr.contains(validators.seed(1)),
+            "{verb}: {stderr}"
         );
     }
+
     let objects = env.kubectl(&["get", KINDS, "-o", "json"]).expect_success("all objects");
     let log = env.log();
     let pods = Cluster::kubelet_directory().join(env.namespace());
@@ -36,7 +41,7 @@ async fn seed_is_in_no_log_object_argument_or_other_file() {
         assert!(!objects.contains(seed), "{name}: in an object");
         assert!(!log.contains(seed), "{name}: in the log");
         let files = files_with(seed.as_bytes(), &pods);
-        assert!(!files.is_empty(), "{name}: it was rendered");
+        assert!(!files.is_empty(), "{name}: no file has the seed");
         for file in files {
             assert!(
                 file.ends_with("volumes/config/stellar-core.cfg"),
@@ -51,12 +56,13 @@ async fn seed_is_in_no_log_object_argument_or_other_file() {
     }
 }
 
-/// The files below a directory that hold these bytes.
+/// The files below a directory that contain these bytes.
 fn files_with(bytes: &[u8], directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).expect("a directory") {
         let Ok(entry) = entry else { continue };
-        let (path, kind) = (entry.path(), entry.file_type().expect("a type"));
+        let path = entry.path();
+        let kind = entry.file_type().expect("a type");
         if kind.is_dir() {
             found.extend(files_with(bytes, &path));
         } else if kind.is_file()
