@@ -1,32 +1,13 @@
 //! The API server calls the webhook only for objects that concern the operator, so that no other write waits for it. An
 //! older StatefulSet can be scaled, annotated and relabelled without a change of its pod template.
 
-use serde_json::{Value, json};
-use test_kit::{DEFAULT_TIMEOUT, Operator, Options, TestEnv, Validators, wait_for};
+use serde_json::json;
+use test_kit::{DEFAULT_TIMEOUT, Operator, Options, TestEnv, wait_for};
 
-fn stateful_set(name: &str, labels: &Value) -> Value {
-    json!({
-        "apiVersion": "apps/v1",
-        "kind": "StatefulSet",
-        "metadata": { "name": name, "labels": labels },
-        "spec": {
-            "replicas": 0,
-            "serviceName": name,
-            "selector": { "matchLabels": { "app": name } },
-            "template": {
-                "metadata": { "labels": { "app": name } },
-                "spec": { "containers": [{ "name": "core", "image": "core:1" }] },
-            },
-        },
-    })
-}
-
-fn validators_labels() -> Value {
-    json!({ "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "validator" })
-}
+use crate::fixtures::{pod_template, suspended_validator, user_stateful_set, validator_labels};
 
 /// How many reviews this operator has answered.
-async fn reviews(operator: &Operator) -> u64 {
+async fn review_count(operator: &Operator) -> u64 {
     let metrics = operator.metrics().await;
     let lines = metrics
         .lines()
@@ -37,18 +18,18 @@ async fn reviews(operator: &Operator) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_stateful_set_keeps_its_template_until_its_owner_changes_the_template() {
+async fn existing_stateful_set_gets_defaults_only_when_its_template_changes() {
     let env = TestEnv::without_operator("older-set").await;
-    env.apply(&stateful_set("core", &validators_labels()).to_string());
-    let template = |env: &TestEnv| env.get("statefulset/core").expect("it is there")["spec"]["template"].to_string();
-    let before = template(&env);
+    env.apply(&user_stateful_set("core", &validator_labels()).to_string());
+    let template = || pod_template(&env, "core").to_string();
+    let before = template();
     assert!(
         !before.contains("KNOWN_PEERS"),
         "the StatefulSet is older than the operator: {before}"
     );
 
     let operator = env.ready_replica(&Options::default()).await;
-    let touches: [&[&str]; 5] = [
+    let changes: [&[&str]; 5] = [
         &["scale", "statefulset/core", "--replicas=1"],
         &["scale", "statefulset/core", "--replicas=0"],
         &["annotate", "statefulset/core", "note=here"],
@@ -61,50 +42,58 @@ async fn an_older_stateful_set_keeps_its_template_until_its_owner_changes_the_te
             r#"{"spec":{"minReadySeconds":7}}"#,
         ],
     ];
-    for touch in touches {
-        env.kubectl(touch).expect_success(&touch.join(" "));
-        assert_eq!(template(&env), before, "{touch:?}");
+    for change in changes {
+        env.kubectl(change).expect_success(&change.join(" "));
+        assert_eq!(template(), before, "{change:?}");
     }
-    assert_eq!(reviews(&operator).await, 0, "none of these changes calls the webhook");
+    assert_eq!(
+        review_count(&operator).await,
+        0,
+        "none of these changes calls the webhook"
+    );
+
     // If the StatefulSet's status changed meanwhile, the API server would call the webhook again.
-    wait_for("its controller to have seen all changes", DEFAULT_TIMEOUT, async || {
-        let set = env.get("statefulset/core")?;
-        (set["status"]["observedGeneration"] == set["metadata"]["generation"]).then_some(())
-    })
+    wait_for(
+        "the StatefulSet controller to have seen all changes",
+        DEFAULT_TIMEOUT,
+        async || {
+            let set = env.get("statefulset/core")?;
+            (set["status"]["observedGeneration"] == set["metadata"]["generation"]).then_some(())
+        },
+    )
     .await;
     // The webhook checks the port annotation and leaves the template unchanged.
     env.kubectl(&["annotate", "statefulset/core", "stellar.org/peer-port=21625"])
         .expect_success("annotate");
-    assert_eq!((template(&env), reviews(&operator).await), (before, 1));
+    assert_eq!(template(), before);
+    assert_eq!(review_count(&operator).await, 1);
 
     env.kubectl(&["rollout", "restart", "statefulset/core"])
         .expect_success("restart");
-    assert!(template(&env).contains("KNOWN_PEERS"), "the owner changed the template");
+    assert!(template().contains("KNOWN_PEERS"), "the owner changed the template");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
+async fn webhook_is_not_called_for_irrelevant_writes() {
     let env = TestEnv::without_operator("not-called").await;
     let operator = env.ready_replica(&Options::default()).await;
-    let mut node = Validators::new(1).node(1);
-    node["spec"]["suspended"] = json!(true);
-    env.apply(&node.to_string());
-    env.apply(&stateful_set("other", &json!({ "app.kubernetes.io/name": "something-else" })).to_string());
-    wait_for("its StatefulSet and its status", DEFAULT_TIMEOUT, async || {
+    env.apply(&suspended_validator().to_string());
+    env.apply(&user_stateful_set("other", &json!({ "app.kubernetes.io/name": "something-else" })).to_string());
+    wait_for("the validator's StatefulSet and status", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-1")?;
         env.reason("validator-1", "Ready")
     })
     .await;
     let before = wait_for("the controller to finish", DEFAULT_TIMEOUT, async || {
         // The node and its StatefulSet each cause one mutating and one validating review; status writes cause none.
-        let reviews = reviews(&operator).await;
-        (reviews >= 4).then_some(reviews)
+        let count = review_count(&operator).await;
+        (count >= 4).then_some(count)
     })
     .await;
 
-    let finalizer = |value: &str| format!(r#"{{"metadata":{{"finalizers":{value}}}}}"#);
-    let (held, free) = (finalizer(r#"["test.stellar.org/held"]"#), finalizer("null"));
-    let elsewhere = stateful_set("elsewhere", &validators_labels()).to_string();
+    let add_finalizer = r#"{"metadata":{"finalizers":["test.stellar.org/held"]}}"#;
+    let remove_finalizer = r#"{"metadata":{"finalizers":null}}"#;
+    let elsewhere = user_stateful_set("elsewhere", &validator_labels()).to_string();
     let commands: [&[&str]; 8] = [
         &["create", "configmap", "anything", "--from-literal=a=b"],
         &["label", "stellarnode/validator-1", "note=here"],
@@ -119,12 +108,13 @@ async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
         &["scale", "statefulset/other", "--replicas=0"],
         &["rollout", "restart", "statefulset/other"],
         &["delete", "statefulset/other"],
-        &["patch", "stellarnode/validator-1", "--type=merge", "-p", &held],
+        &["patch", "stellarnode/validator-1", "--type=merge", "-p", add_finalizer],
         &["delete", "stellarnode/validator-1", "--wait=false"],
     ];
     for command in commands {
         env.kubectl(command).expect_success(&command.join(" "));
     }
+
     // The API server first applies a change to the object in its cache and calls the webhook with the result.
     let cached = format!(
         "/apis/stellar.org/v1alpha1/namespaces/{}/stellarnodes/validator-1?resourceVersion=0",
@@ -140,7 +130,7 @@ async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
     )
     .await;
     // A change of an object that is being deleted calls no webhook.
-    let late: [&[&str]; 3] = [
+    let later_commands: [&[&str]; 3] = [
         &[
             "patch",
             "stellarnode/validator-1",
@@ -148,12 +138,19 @@ async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
             "-p",
             r#"{"spec":{"validatorConfig":{"peerPort":11626}}}"#,
         ],
-        &["patch", "stellarnode/validator-1", "--type=merge", "-p", &free],
+        &[
+            "patch",
+            "stellarnode/validator-1",
+            "--type=merge",
+            "-p",
+            remove_finalizer,
+        ],
         &["get", "stellarnodes"],
     ];
-    for command in late {
+    for command in later_commands {
         env.kubectl(command).expect_success(&command.join(" "));
     }
+
     // The webhook is not called for other namespaces.
     let dry_run = [
         "create",
@@ -169,5 +166,6 @@ async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
         .kubectl(&dry_run, &elsewhere)
         .expect_success("in another namespace");
     assert!(!other.contains("KNOWN_PEERS"), "{other}");
-    assert_eq!(reviews(&operator).await, before);
+
+    assert_eq!(review_count(&operator).await, before);
 }

@@ -14,11 +14,11 @@ fn options() -> Options {
         .with("--lease-duration", "3s")
 }
 
-/// Starts a replica behind the balancer and waits until the balancer sees it ready, in addition to `others`.
-async fn ready_replica(env: &TestEnv, balancer: &Balancer, options: &Options, others: usize) -> Operator {
+/// Starts a replica behind the balancer and waits until the balancer sees it ready, in addition to `already_ready`.
+async fn ready_replica(env: &TestEnv, balancer: &Balancer, options: &Options, already_ready: usize) -> Operator {
     let replica = env.replica(options, free_port());
     balancer.add(&replica);
-    balancer.wait_for_ready(others + 1).await;
+    balancer.wait_for_ready(already_ready + 1).await;
     replica
 }
 
@@ -45,12 +45,13 @@ fn authorities(env: &TestEnv) -> (String, Vec<String>) {
     (authority.to_owned(), trusted)
 }
 
-async fn one_leads(replicas: &mut [&mut Operator]) -> usize {
+/// Waits until exactly one replica leads, and returns its index.
+async fn wait_for_one_leader(replicas: &mut [&mut Operator]) -> usize {
     wait_for("exactly one replica to lead", DEFAULT_TIMEOUT, async || {
         let mut leaders = Vec::new();
-        for (place, replica) in replicas.iter().enumerate() {
+        for (index, replica) in replicas.iter().enumerate() {
             if replica.is_leader().await {
-                leaders.push(place);
+                leaders.push(index);
             }
         }
         (leaders.len() == 1).then(|| leaders[0])
@@ -73,19 +74,19 @@ fn create_horizon(env: &TestEnv, name: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_started_together_share_one_ca_and_both_serve() {
     let env = TestEnv::without_operator("replicas-start").await;
-    let (mut first, mut second) = (
-        env.replica(&options(), free_port()),
-        env.replica(&options(), free_port()),
-    );
+    let mut first = env.replica(&options(), free_port());
+    let mut second = env.replica(&options(), free_port());
     for replica in [&mut first, &mut second] {
         wait_for("both replicas to be ready", DEFAULT_TIMEOUT, async || {
             replica.is_ready().await.then_some(())
         })
         .await;
     }
-    one_leads(&mut [&mut first, &mut second]).await;
+
+    wait_for_one_leader(&mut [&mut first, &mut second]).await;
     let (authority, trusted) = authorities(&env);
     assert_eq!(trusted, vec![authority; 5], "one CA, trusted by all five webhooks");
+
     // Each replica alone answers the API server.
     for (name, replica) in [("by-the-first", &first), ("by-the-second", &second)] {
         let balancer = Balancer::listen(env.webhook_port()).await;
@@ -111,20 +112,22 @@ async fn replicas_restart_one_by_one_without_a_failed_request() {
     let mut first = ready_replica(&env, &balancer, &options, 0).await;
     let mut second = ready_replica(&env, &balancer, &options, 1).await;
     let load = Load::start(env.cluster(), env.namespace()).await;
+
     // Restart the leader twice, so that each replica restarts once.
     for _ in 0..2 {
-        let leader = one_leads(&mut [&mut first, &mut second]).await;
+        let leader = wait_for_one_leader(&mut [&mut first, &mut second]).await;
         if leader == 1 {
             std::mem::swap(&mut first, &mut second);
         }
         first.terminate().await;
         balancer.wait_for_ready(1).await;
-        wait_for("the other to lead", DEFAULT_TIMEOUT, async || {
+        wait_for("the other replica to lead", DEFAULT_TIMEOUT, async || {
             second.is_leader().await.then_some(())
         })
         .await;
         first = ready_replica(&env, &balancer, &options, 1).await;
     }
+
     let counts = load.stop().await;
     assert_eq!(counts.failed, Vec::<String>::new(), "of {}", counts.admitted);
     assert!(counts.admitted > 0);
@@ -132,26 +135,28 @@ async fn replicas_restart_one_by_one_without_a_failed_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crash_loses_only_the_requests_in_flight() {
+async fn leader_crash_loses_only_the_requests_in_flight() {
     let env = TestEnv::without_operator("replicas-crash").await;
     let balancer = Balancer::listen(env.webhook_port()).await;
     let options = options();
     let mut first = ready_replica(&env, &balancer, &options, 0).await;
     let mut second = ready_replica(&env, &balancer, &options, 1).await;
-    if one_leads(&mut [&mut first, &mut second]).await == 1 {
+    if wait_for_one_leader(&mut [&mut first, &mut second]).await == 1 {
         std::mem::swap(&mut first, &mut second);
     }
     let load = Load::start(env.cluster(), env.namespace()).await;
+
     first.kill();
     balancer.wait_for_ready(1).await;
-    wait_for("the other to lead", DEFAULT_TIMEOUT, async || {
+    wait_for("the other replica to lead", DEFAULT_TIMEOUT, async || {
         second.is_leader().await.then_some(())
     })
     .await;
-    let under_way = load.tasks();
+
+    let max_in_flight = load.tasks();
     let counts = load.stop().await;
     assert!(
-        counts.failed.len() <= under_way,
+        counts.failed.len() <= max_in_flight,
         "{} failed of {}: {:?}",
         counts.failed.len(),
         counts.admitted,
@@ -175,7 +180,9 @@ async fn replicas_renew_certificate_and_ca_without_a_failed_request() {
     let _first = ready_replica(&env, &balancer, &options, 0).await;
     let _second = ready_replica(&env, &balancer, &options, 1).await;
     let load = Load::start(env.cluster(), env.namespace()).await;
-    let (mut leaves, mut roots) = (BTreeSet::new(), BTreeSet::new());
+
+    let mut leaves = BTreeSet::new();
+    let mut roots = BTreeSet::new();
     wait_for(
         "three more certificates and one more CA",
         DEFAULT_TIMEOUT * 2,
@@ -194,6 +201,7 @@ async fn replicas_renew_certificate_and_ca_without_a_failed_request() {
         async || (env.log().matches("serving a new certificate").count() >= 2 * 3).then_some(()),
     )
     .await;
+
     let counts = load.stop().await;
     assert_eq!(counts.failed, Vec::<String>::new(), "of {}", counts.admitted);
     eprintln!(

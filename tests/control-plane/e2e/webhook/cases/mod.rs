@@ -1,6 +1,6 @@
-//! What the webhook adds, refuses, warns of and accepts: one case each, with the API server's answer.
+//! What the webhook adds, refuses, warns of and accepts: one case each, with the API server's response.
 //!
-//! Every case sends one request and states the whole answer: values of the stored object, or each problem with its
+//! Every case sends one request and states the whole response: values of the stored object, or each problem with its
 //! field, and all warnings. An unexpected warning fails the case. The cases of a table run one by one in one namespace,
 //! each on its own objects, and all failures are reported together.
 
@@ -18,13 +18,13 @@ mod stored_before_the_rule;
 
 use serde_json::{Value, json};
 
-use request::{Answer, Server, Step};
+use request::{Response, Server, Step};
 use test_kit::{Cluster, TestEnv};
 
 /// The API server's prefix of a webhook's message.
-const WEBHOOK: &str = "admission webhook";
+const WEBHOOK_PREFIX: &str = "admission webhook";
 
-/// One request and the whole answer to it.
+/// One request and the whole expected response.
 struct Case {
     name: &'static str,
     before: Vec<Step>,
@@ -34,13 +34,20 @@ struct Case {
     warnings: Vec<&'static str>,
 }
 
-/// A problem that refuses the request.
+/// What refuses a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// The CRD's schema or its rules. The webhook is not called, so it reports no other problem.
+    Schema,
+    Webhook,
+}
+
+/// An expected reason for a refusal.
 struct Problem {
-    /// The CRD's schema or its rules refuse it, so the webhook sees no other problem.
-    by_schema: bool,
+    source: Source,
     field: &'static str,
     reason: &'static str,
-    words: &'static str,
+    text: &'static str,
 }
 
 impl Case {
@@ -73,157 +80,158 @@ impl Case {
         self
     }
 
-    /// The stored object has this value at this place.
+    /// The stored object has this value at this JSON pointer.
     fn stores(mut self, pointer: &'static str, value: Value) -> Self {
         self.stored.push((pointer, value));
         self
     }
 
-    /// The stored object has nothing at this place.
+    /// The stored object has nothing at this JSON pointer.
     fn lacks(self, pointer: &'static str) -> Self {
         self.stores(pointer, Value::Null)
     }
 
-    /// There is a warning with these words.
-    fn warns(mut self, words: &'static str) -> Self {
-        self.warnings.push(words);
+    /// There is a warning that contains this text.
+    fn warns(mut self, text: &'static str) -> Self {
+        self.warnings.push(text);
         self
     }
 
     /// The webhook refuses the value of a field.
-    fn invalid(self, field: &'static str, words: &'static str) -> Self {
-        self.refused(false, field, "FieldValueInvalid", words)
+    fn invalid(self, field: &'static str, text: &'static str) -> Self {
+        self.refused(Source::Webhook, field, "FieldValueInvalid", text)
     }
 
     /// The webhook requires a field.
-    fn required(self, field: &'static str, words: &'static str) -> Self {
-        self.refused(false, field, "FieldValueRequired", words)
+    fn required(self, field: &'static str, text: &'static str) -> Self {
+        self.refused(Source::Webhook, field, "FieldValueRequired", text)
     }
 
     /// The webhook refuses a change.
-    fn forbidden(self, field: &'static str, words: &'static str) -> Self {
-        self.refused(false, field, "FieldValueForbidden", words)
+    fn forbidden(self, field: &'static str, text: &'static str) -> Self {
+        self.refused(Source::Webhook, field, "FieldValueForbidden", text)
     }
 
     /// The webhook refuses a duplicate value.
-    fn duplicate(self, field: &'static str, words: &'static str) -> Self {
-        self.refused(false, field, "FieldValueDuplicate", words)
+    fn duplicate(self, field: &'static str, text: &'static str) -> Self {
+        self.refused(Source::Webhook, field, "FieldValueDuplicate", text)
     }
 
     /// The CRD refuses the value of a field before the webhook is called.
-    fn invalid_by_schema(self, field: &'static str, words: &'static str) -> Self {
-        self.refused(true, field, "FieldValueInvalid", words)
+    fn invalid_by_schema(self, field: &'static str, text: &'static str) -> Self {
+        self.refused(Source::Schema, field, "FieldValueInvalid", text)
     }
 
     /// The CRD requires a field before the webhook is called.
-    fn required_by_schema(self, field: &'static str, words: &'static str) -> Self {
-        self.refused(true, field, "FieldValueRequired", words)
+    fn required_by_schema(self, field: &'static str, text: &'static str) -> Self {
+        self.refused(Source::Schema, field, "FieldValueRequired", text)
     }
 
-    fn refused(mut self, by_schema: bool, field: &'static str, reason: &'static str, words: &'static str) -> Self {
+    fn refused(mut self, source: Source, field: &'static str, reason: &'static str, text: &'static str) -> Self {
         self.problems.push(Problem {
-            by_schema,
+            source,
             field,
             reason,
-            words,
+            text,
         });
         self
     }
 
-    async fn check(&self, server: &Server<'_>) -> Result<(), String> {
+    async fn run(&self, server: &Server<'_>) -> Result<(), String> {
         for step in &self.before {
-            let answer = server.send(step).await;
-            if !answer.is_success() {
-                return Err(format!("the preceding request was refused: {answer}"));
+            let response = server.send(step).await;
+            if !response.is_success() {
+                return Err(format!("the preceding request was refused: {response}"));
             }
-            server.until_seen(step, &answer).await;
+            server.wait_until_seen(step, &response).await;
         }
-        let answer = server.send(&self.request).await;
-        let complaints: Vec<String> = self.complaints(&answer).collect();
-        if complaints.is_empty() {
+        let response = server.send(&self.request).await;
+        let mismatches: Vec<String> = self.mismatches(&response).collect();
+        if mismatches.is_empty() {
             Ok(())
         } else {
-            Err(format!("{}\n    in {answer}", complaints.join("\n    ")))
+            Err(format!("{}\n    in {response}", mismatches.join("\n    ")))
         }
     }
 
-    fn complaints(&self, answer: &Answer) -> impl Iterator<Item = String> {
+    fn mismatches(&self, response: &Response) -> impl Iterator<Item = String> {
         let verdict = if self.problems.is_empty() {
-            self.not_stored(answer)
+            self.stored_mismatches(response)
         } else {
-            self.not_refused(answer)
+            self.refusal_mismatches(response)
         };
-        verdict.into_iter().chain(self.not_warned(answer))
+        verdict.into_iter().chain(self.warning_mismatches(response))
     }
 
-    fn not_stored(&self, answer: &Answer) -> Vec<String> {
-        if !answer.is_success() {
+    fn stored_mismatches(&self, response: &Response) -> Vec<String> {
+        if !response.is_success() {
             return vec!["the request was refused".to_owned()];
         }
         let differs = |(pointer, value): &(&str, Value)| {
-            let found = answer.body.pointer(pointer).unwrap_or(&Value::Null);
+            let found = response.body.pointer(pointer).unwrap_or(&Value::Null);
             (found != value).then(|| format!("{pointer} is {found}, not {value}"))
         };
         self.stored.iter().filter_map(differs).collect()
     }
 
-    fn not_refused(&self, answer: &Answer) -> Vec<String> {
-        let status = &answer.body;
-        if (answer.code, &status["reason"]) != (422, &json!("Invalid")) {
+    fn refusal_mismatches(&self, response: &Response) -> Vec<String> {
+        let status = &response.body;
+        if (response.code, &status["reason"]) != (422, &json!("Invalid")) {
             return vec!["the request was not refused as invalid".to_owned()];
         }
-        let mut complaints = Vec::new();
+        let mut mismatches = Vec::new();
         let message = status["message"].as_str().unwrap_or_default();
         let causes = status["details"]["causes"].as_array().map_or(&[][..], Vec::as_slice);
         for problem in &self.problems {
-            let is_it = |cause: &Value| {
+            let is_match = |cause: &Value| {
                 let message = cause["message"].as_str().unwrap_or_default();
-                cause["field"] == problem.field && cause["reason"] == problem.reason && message.contains(problem.words)
+                cause["field"] == problem.field && cause["reason"] == problem.reason && message.contains(problem.text)
             };
-            if !causes.iter().any(is_it) {
-                complaints.push(format!(
+            if !causes.iter().any(is_match) {
+                mismatches.push(format!(
                     "no cause is {} of {} with {:?}",
-                    problem.reason, problem.field, problem.words
+                    problem.reason, problem.field, problem.text
                 ));
             }
             // Client libraries show only the message.
-            if !(message.contains(problem.field) && message.contains(problem.words)) {
-                complaints.push(format!("the message lacks {} or {:?}", problem.field, problem.words));
+            if !(message.contains(problem.field) && message.contains(problem.text)) {
+                mismatches.push(format!("the message lacks {} or {:?}", problem.field, problem.text));
             }
-            if message.contains(WEBHOOK) == problem.by_schema {
-                complaints.push(format!("{} comes from the wrong source", problem.field));
+            if message.contains(WEBHOOK_PREFIX) != (problem.source == Source::Webhook) {
+                mismatches.push(format!("{} comes from the wrong source", problem.field));
             }
         }
         if causes.len() != self.problems.len() {
-            complaints.push(format!("{} causes, not {}", causes.len(), self.problems.len()));
+            mismatches.push(format!("{} causes, not {}", causes.len(), self.problems.len()));
         }
-        complaints
+        mismatches
     }
 
-    fn not_warned(&self, answer: &Answer) -> Vec<String> {
-        let has = |words: &&&str| answer.warnings.iter().any(|warning| warning.contains(**words));
-        let missing = self.warnings.iter().filter(|words| !has(words));
-        let mut complaints: Vec<String> = missing.map(|words| format!("no warning has {words:?}")).collect();
+    fn warning_mismatches(&self, response: &Response) -> Vec<String> {
+        let has = |text: &&&str| response.warnings.iter().any(|warning| warning.contains(**text));
+        let missing = self.warnings.iter().filter(|text| !has(text));
+        let mut mismatches: Vec<String> = missing.map(|text| format!("no warning has {text:?}")).collect();
         // Most StatefulSets here have no StellarNode. `join::own_stateful_sets` tests the warning of that.
-        let others = answer
+        let others = response
             .warnings
             .iter()
             .filter(|warning| !warning.starts_with("this StatefulSet belongs to no StellarNode"));
-        let (found, expected) = (others.count(), self.warnings.len());
+        let found = others.count();
+        let expected = self.warnings.len();
         if found != expected {
-            complaints.push(format!("{found} warnings, not {expected}"));
+            mismatches.push(format!("{found} warnings, not {expected}"));
         }
-        complaints
+        mismatches
     }
 }
 
 /// Checks every case of a table and reports all failures together.
-async fn check(env: &TestEnv, cases: Vec<Case>) {
+async fn assert_cases(env: &TestEnv, cases: Vec<Case>) {
     let server = Server::new(env, Cluster::connect().client().await);
     let mut failures = Vec::new();
     for case in &cases {
-        if let Err(why) = case.check(&server).await {
-            failures.push(format!("- {}:\n    {why}", case.name));
+        if let Err(message) = case.run(&server).await {
+            failures.push(format!("- {}:\n    {message}", case.name));
         }
     }
     assert!(

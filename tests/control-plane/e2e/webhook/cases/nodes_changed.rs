@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 use test_kit::{Options, TestEnv};
 
-use super::objects::{configured, private, running, validator, with};
+use super::objects::{merged, private_validator, running_validator, validator, validator_with_config};
 use super::request::Step;
-use super::{Case, check};
+use super::{Case, assert_cases};
 
 const CLASS: &str = "spec.storage.storageClass";
 const SIZE: &str = "spec.storage.size";
@@ -18,7 +18,7 @@ fn config(config: Value) -> Value {
     spec(json!({ "validatorConfig": config }))
 }
 
-fn identity() -> Vec<Case> {
+fn general_changes() -> Vec<Case> {
     let plain = |name: &str| validator(name, json!({}));
     vec![
         Case::patch(
@@ -75,21 +75,21 @@ fn identity() -> Vec<Case> {
         .invalid("spec.validatorConfig.peerPort", "HTTP port"),
         Case::patch(
             "a validator resumes with an unused seed",
-            with(running("resumed", "kept"), spec(json!({ "suspended": true }))),
+            merged(running_validator("resumed", "kept"), spec(json!({ "suspended": true }))),
             spec(json!({ "suspended": false })),
         )
         .stores("/spec/suspended", json!(false)),
         Case::patch(
             "a validator cannot resume with the seed of another",
-            with(running("sleeper", "lent"), spec(json!({ "suspended": true }))),
+            merged(running_validator("sleeper", "lent"), spec(json!({ "suspended": true }))),
             spec(json!({ "suspended": false })),
         )
-        .after(Step::create(running("borrower", "lent")))
+        .after(Step::create(running_validator("borrower", "lent")))
         .duplicate("spec.validatorConfig.seedSecretRef", "validator \"borrower\""),
     ]
 }
 
-fn volumes() -> Vec<Case> {
+fn storage_changes() -> Vec<Case> {
     let stored = |name: &str| validator(name, json!({ "storage": { "size": "10Gi", "storageClass": "fast" } }));
     let storage = |storage: Value| spec(json!({ "storage": storage }));
     vec![
@@ -130,24 +130,24 @@ fn volumes() -> Vec<Case> {
 }
 
 /// Each spec would cause a warning: without a warning, the API server did not call the webhook.
-fn unasked() -> Vec<Case> {
-    let held = with(
-        private("held", json!({})),
+fn changes_without_review() -> Vec<Case> {
+    let with_finalizer = merged(
+        private_validator("held", json!({})),
         json!({ "metadata": { "finalizers": ["test.stellar.org/hold"] } }),
     );
-    let deleted = private("deleted", json!({}));
-    let status = private("status", json!({}));
-    let released = json!({ "metadata": { "finalizers": null }, "spec": { "network": "mainnet" } });
+    let deleted = private_validator("deleted", json!({}));
+    let status = private_validator("status", json!({}));
+    let remove_finalizer = json!({ "metadata": { "finalizers": null }, "spec": { "network": "mainnet" } });
     vec![
         Case::patch(
             "a change of the spec is reviewed as a whole",
-            private("judged", json!({})),
+            private_validator("judged", json!({})),
             spec(json!({ "version": "27.0.0" })),
         )
         .warns("quorumSet: absent"),
         Case::patch(
             "a change of metadata passes",
-            private("metadata", json!({})),
+            private_validator("metadata", json!({})),
             json!({ "metadata": { "annotations": { "stellar.org/peer-prot": "1" }, "labels": { "team": "a" } } }),
         )
         .warns("did you mean stellar.org/peer-port?")
@@ -161,21 +161,22 @@ fn unasked() -> Vec<Case> {
         Case::new("a deletion passes", Step::delete(&deleted)).after(Step::create(deleted)),
         Case::new(
             "a change of an object that is being deleted passes",
-            Step::patch(&held, released),
+            Step::patch(&with_finalizer, remove_finalizer),
         )
-        .after(Step::create(held.clone()))
-        .after(Step::delete(&held))
+        .after(Step::create(with_finalizer.clone()))
+        .after(Step::delete(&with_finalizer))
         .stores("/spec/network", json!("mainnet")),
         Case::patch(
             "an unchanged update passes",
-            configured("nothing", json!({ "peerPort": 80 })),
+            validator_with_config("nothing", json!({ "peerPort": 80 })),
             spec(json!({ "version": "26.0.1-3109.e78c97ed0.jammy" })),
         ),
     ]
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_allowed_node_changes_pass() {
+async fn spec_changes_are_accepted_or_refused_by_field() {
     let env = TestEnv::start("cases-nodes-changed", Options::default()).await;
-    check(&env, [identity(), volumes(), unasked()].into_iter().flatten().collect()).await;
+    let tables = [general_changes(), storage_changes(), changes_without_review()];
+    assert_cases(&env, tables.into_iter().flatten().collect()).await;
 }

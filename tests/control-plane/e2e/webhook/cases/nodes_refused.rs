@@ -3,9 +3,12 @@
 use serde_json::{Value, json};
 use test_kit::{Options, TestEnv};
 
-use super::objects::{configured, horizon, organisations, private, quorum_set, rpc, running, validator, with};
+use super::objects::{
+    horizon, merged, organisations, private_validator, quorum_set, rpc, running_validator, validator,
+    validator_with_config,
+};
 use super::request::Step;
-use super::{Case, check};
+use super::{Case, assert_cases};
 
 const CORE_CONFIG: &str = "spec.validatorConfig.coreConfig";
 const LIST: &str = "spec.validatorConfig.knownPeersRef.name";
@@ -18,7 +21,7 @@ const SEED_PATH: &str = "spec.validatorConfig.kmsConfig.seedPath";
 const URLS: &str = "spec.validatorConfig.historyArchiveUrls";
 
 fn ports() -> Vec<Case> {
-    let port = |name: &str, port: i64| configured(name, json!({ "peerPort": port }));
+    let port = |name: &str, port: i64| validator_with_config(name, json!({ "peerPort": port }));
     vec![
         Case::create("port 0", port("port-0", 0)).invalid_by_schema(PORT, "greater than or equal to 1"),
         Case::create("port 70000", port("port-70000", 70000)).invalid_by_schema(PORT, "less than or equal to 65535"),
@@ -39,7 +42,7 @@ fn names() -> Vec<Case> {
     ]
 }
 
-fn blocks() -> Vec<Case> {
+fn node_types() -> Vec<Case> {
     let horizon_config = json!({ "databaseSecretRef": "db", "stellarCoreUrl": "http://core:11626" });
     vec![
         Case::create(
@@ -67,7 +70,7 @@ fn blocks() -> Vec<Case> {
         .invalid("spec.replicas", "suspended: true"),
         Case::create(
             "a URL without a scheme",
-            with(
+            merged(
                 horizon("url"),
                 json!({ "spec": { "horizonConfig": { "stellarCoreUrl": "core:11626" } } }),
             ),
@@ -97,51 +100,58 @@ fn blocks() -> Vec<Case> {
 fn seeds() -> Vec<Case> {
     let database = |name: &str, key: &str| {
         let reference = json!({ "secretKeyRef": { "name": "postgres", "key": key } });
-        configured(name, json!({ "database": reference }))
+        validator_with_config(name, json!({ "database": reference }))
     };
     let from_driver = |name: &str| {
         let csi = json!({ "driver": "secrets.example.org", "volumeAttributes": { "class": "one" } });
-        let config = json!({ "keySource": "KMS", "kmsConfig": { "seedPath": "/mnt/seed/a", "csi": csi }, "seedSecretRef": null });
+        let kms = json!({ "seedPath": "/mnt/seed/a", "csi": csi });
+        let config = json!({ "keySource": "KMS", "kmsConfig": kms, "seedSecretRef": null });
         validator(name, json!({ "suspended": false, "validatorConfig": config }))
     };
     vec![
-        Case::create("no seed", configured("seed-absent", json!({ "seedSecretRef": null })))
-            .required(SEED, "STELLAR_CORE_SEED"),
+        Case::create(
+            "no seed",
+            validator_with_config("seed-absent", json!({ "seedSecretRef": null })),
+        )
+        .required(SEED, "STELLAR_CORE_SEED"),
         Case::create("no network", validator("network-absent", json!({ "network": null })))
             .required_by_schema("spec.network", "Required value")
             .invalid_by_schema(OBJECT, "some validation rules were not checked"),
         Case::create(
             "an empty seed",
-            configured("seed-empty", json!({ "seedSecretRef": "" })),
+            validator_with_config("seed-empty", json!({ "seedSecretRef": "" })),
         )
         .required(SEED, "STELLAR_CORE_SEED"),
         Case::create(
             "a seed that names no Secret",
-            configured("seed-bad", json!({ "seedSecretRef": "My_Seed" })),
+            validator_with_config("seed-bad", json!({ "seedSecretRef": "My_Seed" })),
         )
         .invalid(SEED, "cannot be the name of a Secret"),
-        Case::create("the seed of a validator that runs", running("seed-taken", "taken"))
-            .after(Step::create(running("seed-holder", "taken")))
-            .duplicate(SEED, "already the seed of validator \"seed-holder\""),
+        Case::create(
+            "the seed of a validator that runs",
+            running_validator("seed-taken", "taken"),
+        )
+        .after(Step::create(running_validator("seed-holder", "taken")))
+        .duplicate(SEED, "already the seed of validator \"seed-holder\""),
         Case::create(
             "the seed of a running validator is allowed for a suspended one",
-            with(
-                running("seed-waits", "shared"),
+            merged(
+                running_validator("seed-waits", "shared"),
                 json!({ "spec": { "suspended": true } }),
             ),
         )
-        .after(Step::create(running("seed-runs", "shared"))),
+        .after(Step::create(running_validator("seed-runs", "shared"))),
         Case::create(
             "the seed of a validator of another network is allowed",
-            with(
-                private(
+            merged(
+                private_validator(
                     "seed-there",
                     json!({ "quorumSet": quorum_set(4), "seedSecretRef": "both" }),
                 ),
                 json!({ "spec": { "suspended": false } }),
             ),
         )
-        .after(Step::create(running("seed-here", "both"))),
+        .after(Step::create(running_validator("seed-here", "both"))),
         Case::create("the database of another validator", database("database-taken", "taken"))
             .after(Step::create(database("database-holder", "taken")))
             .duplicate(
@@ -153,12 +163,12 @@ fn seeds() -> Vec<Case> {
             .duplicate("spec.validatorConfig.kmsConfig", "validator \"driver-holder\""),
         Case::create(
             "a seed file without a path",
-            configured("kms", json!({ "keySource": "KMS" })),
+            validator_with_config("kms", json!({ "keySource": "KMS" })),
         )
         .required(SEED_PATH, "path of the file"),
         Case::create(
             "a seed file with a relative path",
-            configured(
+            validator_with_config(
                 "kms-path",
                 json!({ "keySource": "KMS", "kmsConfig": { "seedPath": "seed" } }),
             ),
@@ -166,11 +176,14 @@ fn seeds() -> Vec<Case> {
         .invalid(SEED_PATH, "not an absolute path"),
         Case::create(
             "a driver's seed file below a mount of the operator",
-            configured(
+            validator_with_config(
                 "kms-place",
                 json!({
                     "keySource": "KMS",
-                    "kmsConfig": { "seedPath": "/config/seed", "csi": { "driver": "a", "nodePublishSecretRef": { "name": "a b" } } },
+                    "kmsConfig": {
+                        "seedPath": "/config/seed",
+                        "csi": { "driver": "a", "nodePublishSecretRef": { "name": "a b" } },
+                    },
                 }),
             ),
         )
@@ -182,8 +195,8 @@ fn seeds() -> Vec<Case> {
     ]
 }
 
-fn lists() -> Vec<Case> {
-    let list = |name: &str, reference: Value| configured(name, json!({ "knownPeersRef": reference }));
+fn peer_lists() -> Vec<Case> {
+    let list = |name: &str, reference: Value| validator_with_config(name, json!({ "knownPeersRef": reference }));
     vec![
         Case::create(
             "the ConfigMap with its own config as list",
@@ -199,21 +212,24 @@ fn lists() -> Vec<Case> {
             "the config of another node as list",
             list("takes-config", json!({ "name": "has-config-config" })),
         )
-        .after(Step::create(configured("has-config", json!({}))))
+        .after(Step::create(validator_with_config("has-config", json!({}))))
         .invalid(LIST, "config of another StellarNode"),
-        Case::create("a node whose config would be a list", configured("listed", json!({})))
-            .after(Step::create(list("lists", json!({ "name": "listed-config" }))))
-            .invalid("metadata.name", "is already the peer list"),
+        Case::create(
+            "a node whose config would be a list",
+            validator_with_config("listed", json!({})),
+        )
+        .after(Step::create(list("lists", json!({ "name": "listed-config" }))))
+        .invalid("metadata.name", "is already the peer list"),
         Case::create("another key of the list", list("key-wrong", json!({ "key": "peers" })))
             .invalid_by_schema("spec.validatorConfig.knownPeersRef.key", "must be KNOWN_PEERS"),
     ]
 }
 
-fn settings_of_core() -> Vec<Case> {
-    let quorum = |name: &str, text: &str| configured(name, json!({ "quorumSet": text }));
-    let core = |name: &str, text: &str| configured(name, json!({ "coreConfig": text }));
+fn core_settings() -> Vec<Case> {
+    let quorum = |name: &str, text: &str| validator_with_config(name, json!({ "quorumSet": text }));
+    let core = |name: &str, text: &str| validator_with_config(name, json!({ "coreConfig": text }));
     let archive = |name: &str, url: &str| {
-        configured(
+        validator_with_config(
             name,
             json!({ "enableHistoryArchive": true, "historyArchiveUrls": [url] }),
         )
@@ -241,7 +257,7 @@ fn settings_of_core() -> Vec<Case> {
         .invalid(QUORUM_SET, "no validator has the name \"alice\""),
         Case::create(
             "a setting that this stellar-core version does not know",
-            with(
+            merged(
                 core("core-tomorrow", "KEY_OF_TOMORROW=1\n"),
                 json!({ "spec": { "version": "24.1.0" } }),
             ),
@@ -306,14 +322,14 @@ fn amounts() -> Vec<Case> {
             ),
         )
         .invalid("spec.resources.requests.cpu", "more than the limit"),
-        Case::create("a volume of no size", size("size-bad", "100GB"))
+        Case::create("a volume size with an unknown unit", size("size-bad", "100GB"))
             .invalid("spec.storage.size", "for example 100Gi"),
         Case::create("an empty volume", size("size-0", "0")).invalid("spec.storage.size", "for example 100Gi"),
     ]
 }
 
 /// The webhook reports all problems at once; a problem found by the schema would hide them.
-fn several() -> Vec<Case> {
+fn several_problems() -> Vec<Case> {
     let config = json!({
         "peerPort": 11626,
         "seedSecretRef": "",
@@ -338,12 +354,12 @@ async fn invalid_nodes_are_refused() {
     let tables = [
         ports(),
         names(),
-        blocks(),
+        node_types(),
         seeds(),
-        lists(),
-        settings_of_core(),
+        peer_lists(),
+        core_settings(),
         amounts(),
-        several(),
+        several_problems(),
     ];
-    check(&env, tables.into_iter().flatten().collect()).await;
+    assert_cases(&env, tables.into_iter().flatten().collect()).await;
 }

@@ -3,6 +3,8 @@
 use serde_json::{Value, json};
 use test_kit::Validators;
 
+use crate::fixtures::validator_labels;
+
 /// A suspended validator of testnet with its own seed. `spec` is merged into its spec; null removes a field.
 pub(super) fn validator(name: &str, spec: Value) -> Value {
     let object = json!({
@@ -18,20 +20,20 @@ pub(super) fn validator(name: &str, spec: Value) -> Value {
             "validatorConfig": { "seedSecretRef": format!("{name}-seed") },
         },
     });
-    with(object, json!({ "spec": spec }))
+    merged(object, json!({ "spec": spec }))
 }
 
 /// The same validator with `config` merged into `spec.validatorConfig`.
-pub(super) fn configured(name: &str, config: Value) -> Value {
+pub(super) fn validator_with_config(name: &str, config: Value) -> Value {
     validator(name, json!({ "validatorConfig": config }))
 }
 
 /// The same validator on a private network with its own list, and so not in the group of the testnet validators.
-pub(super) fn private(name: &str, config: Value) -> Value {
-    let apart = configured(name, json!({ "knownPeersRef": { "name": format!("{name}-peers") } }));
+pub(super) fn private_validator(name: &str, config: Value) -> Value {
+    let with_own_list = validator_with_config(name, json!({ "knownPeersRef": { "name": format!("{name}-peers") } }));
     let network = format!("Private network of {name} ; 2026");
-    with(
-        apart,
+    merged(
+        with_own_list,
         json!({ "spec": { "network": network, "validatorConfig": config } }),
     )
 }
@@ -44,8 +46,8 @@ pub(super) fn quorum_set(validators: usize) -> String {
 }
 
 /// A quorum set of this many organisations with one validator each.
-pub(super) fn organisations(number: usize) -> String {
-    let group = Validators::new(number);
+pub(super) fn organisations(count: usize) -> String {
+    let group = Validators::new(count);
     let organisation = |number: usize| {
         let domain = format!("HOME_DOMAIN=\"{number}.example.org\"\n");
         let key = group.public_key(number);
@@ -56,12 +58,12 @@ pub(super) fn organisations(number: usize) -> String {
     let unsafe_quorum = "UNSAFE_QUORUM=true\n".to_owned();
     [unsafe_quorum]
         .into_iter()
-        .chain((1..=number).map(organisation))
+        .chain((1..=count).map(organisation))
         .collect()
 }
 
 /// A running validator of testnet with this seed Secret.
-pub(super) fn running(name: &str, seed: &str) -> Value {
+pub(super) fn running_validator(name: &str, seed: &str) -> Value {
     validator(
         name,
         json!({ "suspended": false, "validatorConfig": { "seedSecretRef": seed } }),
@@ -76,7 +78,7 @@ pub(super) fn rpc(name: &str, spec: Value) -> Value {
         "metadata": { "name": name },
         "spec": { "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4", "sorobanConfig": {} },
     });
-    with(node, json!({ "spec": spec }))
+    merged(node, json!({ "spec": spec }))
 }
 
 /// A Horizon server.
@@ -95,23 +97,18 @@ pub(super) fn horizon(name: &str) -> Value {
     })
 }
 
-/// The labels that identify a validator's StatefulSet.
-pub(super) fn labels() -> Value {
-    json!({ "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "validator" })
-}
-
 /// A validator's StatefulSet that the operator did not build, without pods. Each container meets the pod security
 /// standard of the namespace.
 pub(super) fn stateful_set(name: &str, containers: &[Value]) -> Value {
-    with(
-        unlabelled(name, containers),
-        json!({ "metadata": { "labels": labels() } }),
+    merged(
+        unlabelled_stateful_set(name, containers),
+        json!({ "metadata": { "labels": validator_labels() } }),
     )
 }
 
 /// The same StatefulSet with an annotation for its port.
-pub(super) fn annotated(name: &str, port: &str, containers: &[Value]) -> Value {
-    with(stateful_set(name, containers), port_annotation(port))
+pub(super) fn annotated_stateful_set(name: &str, port: &str, containers: &[Value]) -> Value {
+    merged(stateful_set(name, containers), port_annotation(port))
 }
 
 /// The patch that writes the port annotation.
@@ -120,7 +117,7 @@ pub(super) fn port_annotation(port: &str) -> Value {
 }
 
 /// A StatefulSet without the labels of a validator.
-pub(super) fn unlabelled(name: &str, containers: &[Value]) -> Value {
+pub(super) fn unlabelled_stateful_set(name: &str, containers: &[Value]) -> Value {
     let containers: Vec<Value> = containers.iter().cloned().map(restricted).collect();
     json!({
         "apiVersion": "apps/v1",
@@ -143,11 +140,11 @@ pub(super) fn restricted(container: Value) -> Value {
         "capabilities": { "drop": ["ALL"] },
         "seccompProfile": { "type": "RuntimeDefault" },
     });
-    with(container, json!({ "image": "core:1", "securityContext": context }))
+    merged(container, json!({ "image": "core:1", "securityContext": context }))
 }
 
 /// Applies a merge patch to an object.
-pub(super) fn with(mut object: Value, patch: Value) -> Value {
+pub(super) fn merged(mut object: Value, patch: Value) -> Value {
     json_patch::merge(&mut object, &patch);
     object
 }

@@ -1,4 +1,4 @@
-//! Requests to the API server, and its whole answers: status, body and warnings.
+//! Requests to the API server, and its whole responses: status, body and warnings.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use test_kit::{TestEnv, wait_for};
 
 /// Time limit for the operator to see a stored object.
-const SEEN: Duration = Duration::from_secs(30);
+const CACHE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One request about one object.
 #[derive(Clone)]
 pub(super) struct Step {
     method: &'static str,
-    /// The path behind the namespace.
+    /// The path after the namespace.
     path: String,
     api: String,
     body: Value,
@@ -58,7 +58,7 @@ impl Step {
     }
 
     /// The same request as a dry run.
-    pub(super) fn dry(mut self) -> Self {
+    pub(super) fn dry_run(mut self) -> Self {
         self.path += "?dryRun=All";
         self
     }
@@ -76,22 +76,22 @@ fn resource(object: &Value) -> &'static str {
     }
 }
 
-/// The API server's answer.
+/// The API server's response.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct Response {
     pub(super) code: u16,
     /// The object, or the Status with the error.
     pub(super) body: Value,
     pub(super) warnings: Vec<String>,
 }
 
-impl Answer {
+impl Response {
     pub(super) fn is_success(&self) -> bool {
         (200..300).contains(&self.code)
     }
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}, warnings {:#?}", self.code, self.body, self.warnings)
     }
@@ -110,20 +110,20 @@ impl<'a> Server<'a> {
 
     /// Sends a request. If the webhook did not answer in time because the machine is busy, sends the request again:
     /// nothing was stored.
-    pub(super) async fn send(&self, step: &Step) -> Answer {
-        let mut answer = self.send_once(step).await;
+    pub(super) async fn send(&self, step: &Step) -> Response {
+        let mut response = self.send_once(step).await;
         for _ in 0..5 {
-            let message = answer.body["message"].as_str().unwrap_or_default();
-            if answer.code != 500 || !message.contains("failed calling webhook") {
+            let message = response.body["message"].as_str().unwrap_or_default();
+            if response.code != 500 || !message.contains("failed calling webhook") {
                 break;
             }
-            answer = self.send_once(step).await;
+            response = self.send_once(step).await;
         }
-        answer
+        response
     }
 
-    /// Sends a request without a client library that would interpret the answer.
-    async fn send_once(&self, step: &Step) -> Answer {
+    /// Sends a request without a client library that would interpret the response.
+    async fn send_once(&self, step: &Step) -> Response {
         let content_type = if step.method == "PATCH" {
             "application/merge-patch+json"
         } else {
@@ -140,11 +140,11 @@ impl<'a> Server<'a> {
             .header("content-type", content_type)
             .body(step.body.to_string().into_bytes().into())
             .unwrap();
-        let response = self.client.send(request).await.expect("the API server answers");
+        let response = self.client.send(request).await.expect("the API server responds");
         let code = response.status().as_u16();
-        let warnings = response.headers().get_all("warning").iter().map(text).collect();
-        let body = response.into_body().collect_bytes().await.expect("the whole answer");
-        Answer {
+        let warnings = response.headers().get_all("warning").iter().map(warning_text).collect();
+        let body = response.into_body().collect_bytes().await.expect("the whole body");
+        Response {
             code,
             body: serde_json::from_slice(&body).expect("JSON"),
             warnings,
@@ -152,34 +152,38 @@ impl<'a> Server<'a> {
     }
 
     /// Waits until the caches that the next request depends on have the change.
-    pub(super) async fn until_seen(&self, step: &Step, answer: &Answer) {
+    pub(super) async fn wait_until_seen(&self, step: &Step, response: &Response) {
         if step.method == "DELETE" {
-            self.until_cached(step).await;
+            self.wait_until_deletion_is_cached(step).await;
         } else {
-            self.until_known(&answer.body).await;
+            self.wait_until_operator_knows(&response.body).await;
         }
     }
 
     /// The API server first applies a change to the object in its cache and calls the webhook with the result.
-    async fn until_cached(&self, deleted: &Step) {
+    async fn wait_until_deletion_is_cached(&self, deleted: &Step) {
         let mut cached = deleted.clone();
         cached.method = "GET";
         cached.path += "?resourceVersion=0";
-        wait_for("the API server's cache to have the deletion", SEEN, async || {
-            let answer = self.send(&cached).await;
-            let is_deleted = answer.code == 404 || answer.body["metadata"]["deletionTimestamp"].is_string();
-            is_deleted.then_some(())
-        })
+        wait_for(
+            "the API server's cache to have the deletion",
+            CACHE_TIMEOUT,
+            async || {
+                let response = self.send(&cached).await;
+                let is_deleted = response.code == 404 || response.body["metadata"]["deletionTimestamp"].is_string();
+                is_deleted.then_some(())
+            },
+        )
         .await;
     }
 
     /// The webhook decides by the validators that the operator knows.
-    async fn until_known(&self, stored: &Value) {
+    async fn wait_until_operator_knows(&self, stored: &Value) {
         if stored["kind"] != "StellarNode" || stored["spec"]["nodeType"] != "Validator" {
             return;
         }
         let name = format!("stellarnode/{}", stored["metadata"]["name"].as_str().unwrap());
-        wait_for("the operator to see what was stored", SEEN, async || {
+        wait_for("the operator to see what was stored", CACHE_TIMEOUT, async || {
             let status = self.env.get(&name)?["status"]["observedGeneration"].as_i64()?;
             (Some(status) >= stored["metadata"]["generation"].as_i64()).then_some(())
         })
@@ -188,7 +192,7 @@ impl<'a> Server<'a> {
 }
 
 /// The text of a header `Warning: 299 - "text"` (RFC 7234, section 5.5).
-fn text(header: &HeaderValue) -> String {
+fn warning_text(header: &HeaderValue) -> String {
     let header = header.to_str().expect("warnings are ASCII");
     let quoted = header.split_once(" - \"").and_then(|(_, rest)| rest.strip_suffix('"'));
     let quoted = quoted.unwrap_or_else(|| panic!("{header} is no warning"));

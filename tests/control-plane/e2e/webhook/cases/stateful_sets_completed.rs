@@ -3,9 +3,12 @@
 use serde_json::{Value, json};
 use test_kit::{Options, TestEnv};
 
-use super::objects::{annotated, configured, labels, port_annotation, stateful_set, unlabelled, with};
+use super::objects::{
+    annotated_stateful_set, merged, port_annotation, stateful_set, unlabelled_stateful_set, validator_with_config,
+};
 use super::request::Step;
-use super::{Case, check};
+use super::{Case, assert_cases};
+use crate::fixtures::validator_labels;
 
 const ANNOTATION: &str = "/metadata/annotations/stellar.org~1peer-port";
 const FIRST_ENV: &str = "/spec/template/spec/containers/0/env";
@@ -19,7 +22,8 @@ fn reference(list: &str) -> Value {
     json!({ "name": "KNOWN_PEERS", "valueFrom": { "configMapKeyRef": key } })
 }
 
-fn env() -> Value {
+/// The variables of a stellar-core container with the default list.
+fn default_env() -> Value {
     json!([reference("stellar-peers")])
 }
 
@@ -37,35 +41,37 @@ fn with_port(name: &str, port: &Value) -> Value {
 
 /// How the webhook finds the container of stellar-core.
 fn core_containers() -> Vec<Case> {
-    let second = |case: &'static str, name: &str, core: Value| {
+    let second_is_core = |case: &'static str, name: &str, core: Value| {
         Case::create(case, stateful_set(name, &[container("exporter"), core]))
-            .stores(SECOND_ENV, env())
+            .stores(SECOND_ENV, default_env())
             .lacks(FIRST_ENV)
             .lacks(FIRST_PORTS)
     };
     let ports = || json!([port("peer", 11625)]);
     vec![
-        second("the one named stellar-core", "by-name", container("stellar-core")).stores(SECOND_PORTS, ports()),
-        second("the one named core", "by-core", container("core")).stores(SECOND_PORTS, ports()),
-        second("the one named stellar-node", "by-node", container("stellar-node")).stores(SECOND_PORTS, ports()),
-        second(
-            "the one with a port named peer",
+        second_is_core("the container named stellar-core", "by-name", container("stellar-core"))
+            .stores(SECOND_PORTS, ports()),
+        second_is_core("the container named core", "by-core", container("core")).stores(SECOND_PORTS, ports()),
+        second_is_core("the container named stellar-node", "by-node", container("stellar-node"))
+            .stores(SECOND_PORTS, ports()),
+        second_is_core(
+            "the container with a port named peer",
             "by-peer",
             with_port("main", &port("peer", 21625)),
         )
         .stores(ANNOTATION, json!("21625")),
-        second(
-            "the one with a port named core-peer",
+        second_is_core(
+            "the container with a port named core-peer",
             "by-core-peer",
             with_port("main", &port("core-peer", 11625)),
         ),
-        second(
-            "the one with the port 11625",
+        second_is_core(
+            "the container with the port 11625",
             "by-number",
             with_port("main", &port("overlay", 11625)),
         )
         .stores(SECOND_PORTS, json!([port("overlay", 11625)])),
-        Case::create("the only one", stateful_set("only", &[container("main")])).stores(FIRST_ENV, env()),
+        Case::create("the only container", stateful_set("only", &[container("main")])).stores(FIRST_ENV, default_env()),
         Case::create(
             "no container is known as stellar-core",
             stateful_set("unknown", &[container("main"), container("exporter")]),
@@ -79,9 +85,9 @@ fn core_containers() -> Vec<Case> {
 
 /// The added fields.
 fn additions() -> Vec<Case> {
-    let mine = json!({ "name": "KNOWN_PEERS", "value": "10.0.0.1" });
+    let user_peers = json!({ "name": "KNOWN_PEERS", "value": "10.0.0.1" });
     let other = json!({ "name": "LEVEL", "value": "info" });
-    let by_hand = json!({ "metadata": { "labels": { "app.kubernetes.io/instance": "by-hand" } } });
+    let instance_label = json!({ "metadata": { "labels": { "app.kubernetes.io/instance": "by-hand" } } });
     vec![
         Case::create(
             "an absent port and annotation are added",
@@ -97,7 +103,7 @@ fn additions() -> Vec<Case> {
         .stores(ANNOTATION, json!("21625")),
         Case::create(
             "an annotated port is declared",
-            annotated("annotated", "21625", &[container("core")]),
+            annotated_stateful_set("annotated", "21625", &[container("core")]),
         )
         .stores(FIRST_PORTS, json!([port("peer", 21625)]))
         .stores(ANNOTATION, json!("21625")),
@@ -112,25 +118,25 @@ fn additions() -> Vec<Case> {
         .stores(FIRST_PORTS, json!([port("metrics", 9473), port("peer", 11625)])),
         Case::create(
             "a KNOWN_PEERS of the author is left alone",
-            stateful_set("own-peers", &[json!({ "name": "core", "env": [mine] })]),
+            stateful_set("own-peers", &[json!({ "name": "core", "env": [user_peers] })]),
         )
-        .stores(FIRST_ENV, json!([mine]))
+        .stores(FIRST_ENV, json!([user_peers]))
         .warns("container \"core\" sets KNOWN_PEERS itself and was left alone"),
         Case::create(
             "a complete StatefulSet is left unchanged",
-            annotated(
+            annotated_stateful_set(
                 "complete",
                 "11625",
-                &[json!({ "name": "core", "env": env(), "ports": [port("peer", 11625)] })],
+                &[json!({ "name": "core", "env": default_env(), "ports": [port("peer", 11625)] })],
             ),
         )
-        .stores(FIRST_ENV, env())
+        .stores(FIRST_ENV, default_env())
         .stores(FIRST_PORTS, json!([port("peer", 11625)])),
         Case::create(
             "list and port come from the StellarNode",
-            with(stateful_set("of-a-node", &[container("core")]), by_hand),
+            merged(stateful_set("of-a-node", &[container("core")]), instance_label),
         )
-        .after(Step::create(configured(
+        .after(Step::create(validator_with_config(
             "by-hand",
             json!({ "peerPort": 21625, "knownPeersRef": { "name": "ours" } }),
         )))
@@ -140,55 +146,62 @@ fn additions() -> Vec<Case> {
     ]
 }
 
-/// A StatefulSet that was stored before it had the labels of a validator.
-fn older(case: &'static str, name: &str, patch: Value) -> Case {
-    let stored = unlabelled(name, &[container("core")]);
-    let known = Step::patch(&stored, json!({ "metadata": { "labels": labels() } }));
+/// A case that patches a StatefulSet which was stored before it had the labels of a validator.
+fn update_of_older_set(case: &'static str, name: &str, patch: Value) -> Case {
+    let stored = unlabelled_stateful_set(name, &[container("core")]);
+    let add_labels = Step::patch(&stored, json!({ "metadata": { "labels": validator_labels() } }));
     Case::new(case, Step::patch(&stored, patch))
         .after(Step::create(stored))
-        .after(known)
+        .after(add_labels)
 }
 
 fn updates() -> Vec<Case> {
-    let nothing = |case: Case| case.lacks(FIRST_ENV).lacks(FIRST_PORTS);
-    let other = json!({ "metadata": { "labels": {
+    let without_defaults = |case: Case| case.lacks(FIRST_ENV).lacks(FIRST_PORTS);
+    let horizon_labels = json!({ "metadata": { "labels": {
         "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "horizon",
     } } });
-    let scaled = unlabelled("scaled", &[container("core")]);
+    let scaled = unlabelled_stateful_set("scaled", &[container("core")]);
     vec![
-        nothing(Case::create(
+        without_defaults(Case::create(
             "an unlabelled StatefulSet",
-            unlabelled("anybody", &[container("core")]),
+            unlabelled_stateful_set("anybody", &[container("core")]),
         ))
         .lacks(ANNOTATION),
-        nothing(Case::create(
+        without_defaults(Case::create(
             "a StatefulSet of a Horizon server",
-            with(unlabelled("horizon", &[container("core")]), other),
+            merged(unlabelled_stateful_set("horizon", &[container("core")]), horizon_labels),
         ))
         .lacks(ANNOTATION),
-        nothing(older("annotating an older one", "annotating", port_annotation("21625")))
-            .stores(ANNOTATION, json!("21625")),
-        nothing(older(
-            "labelling an older one",
+        without_defaults(update_of_older_set(
+            "annotating an older StatefulSet",
+            "annotating",
+            port_annotation("21625"),
+        ))
+        .stores(ANNOTATION, json!("21625")),
+        without_defaults(update_of_older_set(
+            "labelling an older StatefulSet",
             "labelling",
             json!({ "metadata": { "labels": { "team": "a" } } }),
         )),
-        nothing(
+        without_defaults(
             Case::new(
-                "scaling an older one",
-                Step::patch(&scaled, json!({ "spec": { "replicas": 1 } })).dry(),
+                "scaling an older StatefulSet",
+                Step::patch(&scaled, json!({ "spec": { "replicas": 1 } })).dry_run(),
             )
             .after(Step::create(scaled.clone()))
-            .after(Step::patch(&scaled, json!({ "metadata": { "labels": labels() } }))),
+            .after(Step::patch(
+                &scaled,
+                json!({ "metadata": { "labels": validator_labels() } }),
+            )),
         )
         .stores("/spec/replicas", json!(1)),
-        older(
-            "changing the template of an older one",
+        update_of_older_set(
+            "changing the template of an older StatefulSet",
             "template",
             json!({ "spec": { "template": { "metadata": { "labels": { "team": "a" } } } } }),
         )
         .stores("/spec/template/metadata/labels/team", json!("a"))
-        .stores(FIRST_ENV, env())
+        .stores(FIRST_ENV, default_env())
         .stores(FIRST_PORTS, json!([port("peer", 11625)]))
         .stores(ANNOTATION, json!("11625")),
     ]
@@ -196,7 +209,7 @@ fn updates() -> Vec<Case> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_validator_stateful_set_fields_get_defaults() {
-    let namespace = TestEnv::start("cases-sets-completed", Options::default()).await;
+    let env = TestEnv::start("cases-sets-completed", Options::default()).await;
     let tables = [core_containers(), additions(), updates()];
-    check(&namespace, tables.into_iter().flatten().collect()).await;
+    assert_cases(&env, tables.into_iter().flatten().collect()).await;
 }

@@ -4,33 +4,31 @@
 use serde_json::{Value, json};
 use test_kit::{Cluster, DEFAULT_TIMEOUT, Options, TestEnv, wait_for};
 
-use super::objects::{configured, validator};
+use super::objects::{validator, validator_with_config};
 use super::request::{Server, Step};
-use super::{Case, check};
+use super::{Case, assert_cases};
+use crate::fixtures::SERVER_SET_FIELDS;
 
 const PORT: &str = "spec.validatorConfig.peerPort";
-/// Fields that the API server writes.
-const SERVERS_OWN: [&str; 5] = [
-    "uid",
-    "resourceVersion",
-    "creationTimestamp",
-    "generation",
-    "managedFields",
-];
 
-fn wrong(name: &str) -> Value {
-    configured(name, json!({ "peerPort": 11626 }))
+fn with_invalid_port(name: &str) -> Value {
+    validator_with_config(name, json!({ "peerPort": 11626 }))
 }
 
 fn cases() -> Vec<Case> {
     let spec = |spec: Value| json!({ "spec": spec });
-    let case = |name: &'static str, node: &str, patch: Value| Case::new(name, Step::patch(&wrong(node), patch));
+    let case =
+        |name: &'static str, node: &str, patch: Value| Case::new(name, Step::patch(&with_invalid_port(node), patch));
     vec![
         case("another field changes", "changed", spec(json!({ "version": "27.0.0" })))
             .stores("/spec/version", json!("27.0.0"))
             .warns("as before, spec.validatorConfig.peerPort: 11626"),
-        case("it is suspended", "suspended", spec(json!({ "suspended": false })))
-            .warns("as before, spec.validatorConfig.peerPort: 11626"),
+        case(
+            "the validator is resumed",
+            "suspended",
+            spec(json!({ "suspended": false })),
+        )
+        .warns("as before, spec.validatorConfig.peerPort: 11626"),
         case(
             "another field becomes invalid",
             "worse",
@@ -64,35 +62,36 @@ fn cases() -> Vec<Case> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_problem_causes_a_warning_and_a_new_one_is_refused() {
+async fn old_problem_causes_a_warning_and_a_new_one_is_refused() {
     let env = TestEnv::start("cases-old-problem", Options::default()).await;
     let registration = format!("validatingwebhookconfiguration/stellar-operator-{}", env.namespace());
     let mut registration = env.get(&registration).expect("the registration");
     let server = Server::new(&env, Cluster::connect().client().await);
     // The API server sees the change only some time later.
-    let is_judged = async |judged: bool| {
-        let probe = Step::create(wrong("probe")).dry();
+    let wait_for_validation = async |is_enabled: bool| {
+        let probe = Step::create(with_invalid_port("probe")).dry_run();
         wait_for("the API server to see the registration", DEFAULT_TIMEOUT, async || {
-            (server.send(&probe).await.is_success() != judged).then_some(())
+            (server.send(&probe).await.is_success() != is_enabled).then_some(())
         })
         .await;
     };
-    is_judged(true).await;
+    wait_for_validation(true).await;
 
+    // Store the invalid nodes while the webhook is not registered.
     env.delete_validating_webhook();
-    is_judged(false).await;
+    wait_for_validation(false).await;
     for name in ["changed", "suspended", "worse", "otherwise", "network", "right"] {
-        let stored = server.send(&Step::create(wrong(name))).await;
+        let stored = server.send(&Step::create(with_invalid_port(name))).await;
         assert!(stored.is_success(), "{name}: {stored}");
     }
-    for field in SERVERS_OWN {
+    for field in SERVER_SET_FIELDS {
         registration["metadata"][field].take();
     }
     env.apply(&registration.to_string());
-    is_judged(true).await;
+    wait_for_validation(true).await;
 
-    check(&env, cases()).await;
+    assert_cases(&env, cases()).await;
     assert!(env.get("stellarnode/probe").is_none());
-    let sound = server.send(&Step::create(validator("sound", json!({})))).await;
-    assert!(sound.is_success() && sound.warnings.is_empty(), "{sound}");
+    let valid = server.send(&Step::create(validator("sound", json!({})))).await;
+    assert!(valid.is_success() && valid.warnings.is_empty(), "{valid}");
 }
