@@ -4,14 +4,16 @@
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
+use crate::fixtures::{assert_one_down_at_a_time, merge_patch, pod_template, wait_for_message, wait_until_deleted};
+
 const PAUSE: &str = "stellar.org/pause-restarts";
 
-/// A StatefulSet as a chart makes it, with the operator's labels so that it can be adopted.
-fn by_hand(name: &str, strategy: &str) -> Value {
+/// A StatefulSet as a Helm chart creates it, with the operator's selector so that it can be adopted.
+fn chart_stateful_set(name: &str, strategy: &str) -> Value {
     let labels = json!({ "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/instance": name });
-    let mut of_pod = labels.clone();
-    of_pod["app.kubernetes.io/component"] = json!("validator");
-    let of_the_pod =
+    let mut pod_labels = labels.clone();
+    pod_labels["app.kubernetes.io/component"] = json!("validator");
+    let security_context =
         json!({ "runAsNonRoot": true, "runAsUser": 10011001, "seccompProfile": { "type": "RuntimeDefault" } });
     json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet",
@@ -21,8 +23,8 @@ fn by_hand(name: &str, strategy: &str) -> Value {
             "updateStrategy": { "type": strategy },
             "selector": { "matchLabels": labels },
             "template": {
-                "metadata": { "labels": of_pod },
-                "spec": { "securityContext": of_the_pod, "containers": [{
+                "metadata": { "labels": pod_labels },
+                "spec": { "securityContext": security_context, "containers": [{
                     "name": "stellar-core", "image": "stellar/stellar-core:25.0.0",
                     "securityContext": { "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } },
                     "ports": [{ "name": "peer", "containerPort": 11625 }],
@@ -37,34 +39,11 @@ fn by_hand(name: &str, strategy: &str) -> Value {
     })
 }
 
+/// Sets the label that allows the operator to adopt a StatefulSet.
 fn hand_over(env: &TestEnv, name: &str) {
     let label = "app.kubernetes.io/managed-by=stellar-operator";
     env.kubectl(&["label", &format!("statefulset/{name}"), label, "--overwrite"])
         .expect_success("label");
-}
-
-fn template(env: &TestEnv, name: &str) -> Value {
-    env.get(&format!("statefulset/{name}")).expect(name)["spec"]["template"].clone()
-}
-
-fn message(env: &TestEnv, validator: &str, condition: &str) -> Option<String> {
-    let node = env.get(&format!("stellarnode/{validator}"))?;
-    let found = node["status"]["conditions"]
-        .as_array()?
-        .iter()
-        .find(|one| one["type"] == condition)?;
-    found["message"].as_str().map(str::to_owned)
-}
-
-async fn says(env: &TestEnv, condition: &str, words: &str) {
-    for name in THREE {
-        wait_for(
-            &format!("{condition} of {name} to say {words:?}"),
-            DEFAULT_TIMEOUT,
-            async || message(env, name, condition).filter(|message| message.contains(words)),
-        )
-        .await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,112 +60,110 @@ async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
         ("validator-3", "OnDelete"),
     ];
     for (name, strategy) in sets {
-        env.apply(&by_hand(name, strategy).to_string());
+        env.apply(&chart_stateful_set(name, strategy).to_string());
     }
-    wait_for("their pods to run", DEFAULT_TIMEOUT, async || {
+    wait_for("three pods to vote", DEFAULT_TIMEOUT, async || {
         (env.recorder().history().voting().len() == 3).then_some(())
     })
     .await;
-    let templates = THREE.map(|name| template(&env, name));
+    let templates = THREE.map(|name| pod_template(&env, name));
     env.apply(&Validators::new(4).manifests(1..=3));
-    says(&env, "Degraded", "not managed by stellar-operator").await;
+    for name in THREE {
+        wait_for_message(&env, name, "Degraded", "not managed by stellar-operator").await;
+    }
 
+    // During the pause the operator takes ownership, and leaves the templates unchanged.
     for name in THREE {
         hand_over(&env, name);
     }
     for name in THREE {
         let uid = env.get(&format!("stellarnode/{name}")).expect(name)["metadata"]["uid"].clone();
-        wait_for("it to be owned", DEFAULT_TIMEOUT, async || {
+        wait_for("the StatefulSet to be owned", DEFAULT_TIMEOUT, async || {
             let metadata = env.get(&format!("statefulset/{name}"))?["metadata"].clone();
             let owners = metadata["ownerReferences"].as_array()?.clone();
-            let owned = owners.len() == 1 && owners[0]["uid"] == uid && owners[0]["controller"] == true;
+            let is_owned = owners.len() == 1 && owners[0]["uid"] == uid && owners[0]["controller"] == true;
             let labels = &metadata["labels"];
-            let labelled = labels["app.kubernetes.io/component"] == "validator" && labels["team"] == "a";
-            (owned && labelled).then_some(())
+            let is_labelled = labels["app.kubernetes.io/component"] == "validator" && labels["team"] == "a";
+            (is_owned && is_labelled).then_some(())
         })
         .await;
     }
     for name in &THREE[..2] {
-        wait_for("its restart to be held", DEFAULT_TIMEOUT, async || {
-            message(&env, name, "UpdatePending").filter(|message| message.contains(PAUSE))
-        })
-        .await;
+        wait_for_message(&env, name, "UpdatePending", PAUSE).await;
     }
     assert_eq!(
-        THREE.map(|name| template(&env, name)),
+        THREE.map(|name| pod_template(&env, name)),
         templates,
         "unchanged, byte for byte"
     );
     let history = env.recorder().history();
-    assert!(history.pod_counts().values().all(|lives| *lives == 1), "{history}");
+    assert!(history.pod_counts().values().all(|count| *count == 1), "{history}");
 
+    // After the pause it replaces the templates, except that of the StatefulSet with `OnDelete`.
     env.kubectl(&["annotate", &namespace, &format!("{PAUSE}-")])
-        .expect_success("go on");
+        .expect_success("end the pause");
     for name in &THREE[..2] {
-        wait_for("it to be built from its spec", DEFAULT_TIMEOUT, async || {
-            let template = template(&env, name);
-            let built = template["metadata"]["annotations"]["stellar.org/spec-hash"].is_string();
-            let votes = env.recorder().history().voting().contains(*name);
-            (built && votes && env.rendered_peers(name)?.len() == 2).then_some(())
-        })
+        wait_for(
+            "the template to be rebuilt from the spec",
+            DEFAULT_TIMEOUT,
+            async || {
+                let template = pod_template(&env, name);
+                let is_rebuilt = template["metadata"]["annotations"]["stellar.org/spec-hash"].is_string();
+                let votes = env.recorder().history().voting().contains(*name);
+                (is_rebuilt && votes && env.rendered_peers(name)?.len() == 2).then_some(())
+            },
+        )
         .await;
     }
     env.wait_for_free_slots().await;
-    wait_for("the third to wait for a person", DEFAULT_TIMEOUT, async || {
-        message(&env, "validator-3", "UpdatePending").filter(|message| message.contains("restarted manually"))
-    })
-    .await;
+    wait_for_message(&env, "validator-3", "UpdatePending", "restarted manually").await;
     let history = env.recorder().history();
-    let downs = history.outage_counts();
+    let outages = history.outage_counts();
+    assert_eq!(THREE.map(|name| outages[name]), [1, 1, 0], "{history}");
+    assert_one_down_at_a_time(&history);
     assert_eq!(
-        (downs["validator-1"], downs["validator-2"], downs["validator-3"]),
-        (1, 1, 0),
-        "{history}"
-    );
-    assert!(history.max_concurrent_outages(&[]).len() <= 1, "{history}");
-    assert_eq!(
-        template(&env, "validator-3"),
+        pod_template(&env, "validator-3"),
         templates[2],
         "the template stays unchanged, byte for byte"
     );
 
+    // An adopted StatefulSet is deleted with its StellarNode.
     env.kubectl(&["delete", "stellarnode/validator-3"])
         .expect_success("delete");
-    wait_for("its objects to be deleted with it", DEFAULT_TIMEOUT, async || {
-        env.get("statefulset/validator-3").is_none().then_some(())
-    })
-    .await;
+    wait_until_deleted(&env, "statefulset/validator-3").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stateful_set_controlled_by_another_object_is_left_alone() {
+async fn stateful_set_with_another_owner_is_left_alone_until_released() {
     let env = TestEnv::start("owned-by-other", Options::default().with("--look-again", "1s")).await;
     env.apply(r#"{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "fleet" } }"#);
-    let uid = env.get("configmap/fleet").expect("it is there")["metadata"]["uid"].clone();
+    let uid = env.get("configmap/fleet").expect("the ConfigMap")["metadata"]["uid"].clone();
     let owner = json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": "fleet", "uid": uid, "controller": true });
-    let mut set = by_hand("validator-1", "RollingUpdate");
+    let mut set = chart_stateful_set("validator-1", "RollingUpdate");
     set["metadata"]["ownerReferences"] = json!([owner]);
     env.apply(&set.to_string());
     hand_over(&env, "validator-1");
-    let before = env.get("statefulset/validator-1").expect("it is there");
+    let before = env.get("statefulset/validator-1").expect("the StatefulSet");
+
     env.apply(&Validators::new(4).manifests([1]));
-    wait_for("the conflict to be reported", DEFAULT_TIMEOUT, async || {
-        message(&env, "validator-1", "Degraded").filter(|message| message.contains("belongs to ConfigMap fleet"))
-    })
-    .await;
-    let after = env.get("statefulset/validator-1").expect("it stays");
+    wait_for_message(&env, "validator-1", "Degraded", "belongs to ConfigMap fleet").await;
+    let after = env.get("statefulset/validator-1").expect("the StatefulSet");
     assert_eq!(after["spec"], before["spec"]);
     assert_eq!(
         after["metadata"]["ownerReferences"],
         before["metadata"]["ownerReferences"]
     );
 
-    let disowned = r#"{"metadata":{"ownerReferences":null}}"#;
-    env.kubectl(&["patch", "statefulset/validator-1", "--type=merge", "-p", disowned])
-        .expect_success("hand it over");
-    wait_for("it to be built from its spec", DEFAULT_TIMEOUT, async || {
-        let built = template(&env, "validator-1")["metadata"]["annotations"]["stellar.org/spec-hash"].is_string();
-        (built && env.reason("validator-1", "Ready")? == "PodReady").then_some(())
-    })
+    let remove_owner = json!({ "metadata": { "ownerReferences": null } });
+    merge_patch(&env, "statefulset/validator-1", &remove_owner);
+    wait_for(
+        "the template to be rebuilt from the spec",
+        DEFAULT_TIMEOUT,
+        async || {
+            let is_rebuilt =
+                pod_template(&env, "validator-1")["metadata"]["annotations"]["stellar.org/spec-hash"].is_string();
+            (is_rebuilt && env.reason("validator-1", "Ready")? == "PodReady").then_some(())
+        },
+    )
     .await;
 }

@@ -4,12 +4,14 @@
 use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
+use crate::fixtures::{suspend, wait_for_reason};
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_with_an_invalid_stored_spec_keeps_running_and_can_be_suspended() {
+async fn validator_with_invalid_spec_keeps_running_and_can_be_suspended() {
     let env = TestEnv::start("later-rules", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
     env.wait_until_converged(&["validator-1"]).await;
-    let lives = env.recorder().history().pod_counts();
+    let pod_counts = env.recorder().history().pod_counts();
 
     env.delete_validating_webhook();
     // The API server sees the change only some time later.
@@ -24,15 +26,14 @@ async fn a_validator_with_an_invalid_stored_spec_keeps_running_and_can_be_suspen
         },
     )
     .await;
-    wait_for("the validator to report it", DEFAULT_TIMEOUT, async || {
-        (env.reason("validator-1", "ConfigInvalid").as_deref() == Some("Refused")).then_some(())
-    })
-    .await;
-    assert_eq!(env.recorder().history().pod_counts(), lives, "the pod keeps running");
+    wait_for_reason(&env, "validator-1", "ConfigInvalid", "Refused").await;
+    assert_eq!(
+        env.recorder().history().pod_counts(),
+        pod_counts,
+        "the pod keeps running"
+    );
 
-    let suspend = r#"{"spec":{"suspended":true}}"#;
-    env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", suspend])
-        .expect_success("suspend");
+    suspend(&env, "validator-1");
     wait_for("the StatefulSet to be scaled to 0", DEFAULT_TIMEOUT, async || {
         (env.get("statefulset/validator-1")?["spec"]["replicas"] == json!(0)).then_some(())
     })
@@ -40,20 +41,19 @@ async fn a_validator_with_an_invalid_stored_spec_keeps_running_and_can_be_suspen
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_config_map_of_another_owner_is_left_alone() {
+async fn config_map_of_another_owner_is_left_alone() {
     let env = TestEnv::start("foreign-config", Options::default()).await;
     let foreign = json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "validator-1-config" }, "data": { "mine": "alone" },
     });
     env.apply(&foreign.to_string());
+
     env.apply(&Validators::new(4).manifests([1]));
-    wait_for("the validator to report it", DEFAULT_TIMEOUT, async || {
-        (env.reason("validator-1", "Degraded").as_deref() == Some("NotOurs")).then_some(())
-    })
-    .await;
+    wait_for_reason(&env, "validator-1", "Degraded", "NotOurs").await;
+
     assert!(env.get("statefulset/validator-1").is_none());
     assert_eq!(
-        env.get("configmap/validator-1-config").expect("there")["data"],
+        env.get("configmap/validator-1-config").expect("the ConfigMap")["data"],
         json!({ "mine": "alone" })
     );
 }
@@ -63,18 +63,15 @@ async fn suspension_works_despite_a_name_conflict() {
     let env = TestEnv::start("foreign-service", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
     env.wait_until_converged(&["validator-1"]).await;
-    let theirs = "app.kubernetes.io/managed-by=Helm";
-    env.kubectl(&["label", "service/validator-1-headless", "--overwrite", theirs])
+    let helm_label = "app.kubernetes.io/managed-by=Helm";
+    env.kubectl(&["label", "service/validator-1-headless", "--overwrite", helm_label])
         .expect_success("another owner takes its Service");
-    let suspend = r#"{"spec":{"suspended":true}}"#;
-    env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", suspend])
-        .expect_success("suspend");
+
+    suspend(&env, "validator-1");
+
     wait_for("the StatefulSet to be scaled to 0", DEFAULT_TIMEOUT, async || {
         (env.get("statefulset/validator-1")?["spec"]["replicas"] == json!(0)).then_some(())
     })
     .await;
-    wait_for("the validator to report the Service", DEFAULT_TIMEOUT, async || {
-        (env.reason("validator-1", "Degraded").as_deref() == Some("NotOurs")).then_some(())
-    })
-    .await;
+    wait_for_reason(&env, "validator-1", "Degraded", "NotOurs").await;
 }

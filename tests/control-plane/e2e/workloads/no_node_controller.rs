@@ -6,8 +6,10 @@ use std::time::Duration;
 use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
-/// Longer than every wait of the operator in this test except the fuse.
-const CALM: Duration = Duration::from_secs(6);
+use crate::fixtures::patch_spec;
+
+/// Longer than every wait of the operator in this test except `--restart-fuse`.
+const IDLE_TIME: Duration = Duration::from_secs(6);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn discovery_works_and_nothing_is_built() {
@@ -27,10 +29,8 @@ async fn discovery_works_and_nothing_is_built() {
     let set = |name: &str| env.get(&format!("statefulset/{name}"));
     let before = set("validator-1").expect("a StatefulSet")["spec"].clone();
     env.apply(&validators.manifests([5]));
-    let version = json!({ "spec": { "version": "27.0.0" } }).to_string();
-    env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &version])
-        .expect_success("patch");
-    tokio::time::sleep(CALM).await;
+    patch_spec(&env, "validator-1", &json!({ "version": "27.0.0" }));
+    tokio::time::sleep(IDLE_TIME).await;
     assert!(set("validator-5").is_none(), "nothing is built");
     assert_eq!(set("validator-1").expect("a StatefulSet")["spec"], before);
 

@@ -16,8 +16,8 @@ fn autoscaler() -> Value {
     })
 }
 
-/// Waits until the Deployment is to have, and the status says, this number of pods.
-async fn has_pods(env: &TestEnv, count: i32) {
+/// Waits until both the Deployment's spec and the node's status have this number of replicas.
+async fn wait_for_replicas(env: &TestEnv, count: i32) {
     wait_for(&format!("{count} pods"), DEFAULT_TIMEOUT, async || {
         let deployment = env.get("deployment/horizon")?;
         let node = env.get("stellarnode/horizon")?;
@@ -30,39 +30,40 @@ async fn has_pods(env: &TestEnv, count: i32) {
 async fn horizon_is_scaled_by_editors_and_by_an_autoscaler() {
     let env = TestEnv::start("scale", Options::default()).await;
     env.apply(&plain_sample("horizon.yaml"));
-    has_pods(&env, 2).await;
+    wait_for_replicas(&env, 2).await;
 
     let editor = env.create_service_account("editor").display().to_string();
     let account = format!("--serviceaccount={}:editor", env.namespace());
     env.kubectl(&["create", "rolebinding", "editor", "--clusterrole=edit", &account])
         .expect_success("the binding");
     // Kubernetes adds the shipped role to `edit` shortly after it was applied.
-    wait_for("the editor to scale it", DEFAULT_TIMEOUT, async || {
+    wait_for("the editor to scale Horizon", DEFAULT_TIMEOUT, async || {
         let scaled = env.kubectl(&["scale", "sn/horizon", "--replicas=3", "--kubeconfig", &editor]);
         scaled.success.then_some(())
     })
     .await;
-    has_pods(&env, 3).await;
+    wait_for_replicas(&env, 3).await;
 
-    // It finds the pods by the selector in the status, and raises their number to its minimum.
+    // The autoscaler finds the pods by the selector in the status, and raises their number to its minimum.
     env.apply(&autoscaler().to_string());
-    has_pods(&env, 4).await;
+    wait_for_replicas(&env, 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_is_not_scaled() {
+async fn scaling_a_validator_is_refused() {
     let env = TestEnv::start("scale-validator", Options::default()).await;
     env.apply(&Validators::new(1).manifests([1]));
-    for (count, sentence) in [
+
+    for (count, expected_error) in [
         ("2", "two nodes with one seed harm consensus"),
         ("0", "to stop it, set suspended: true"),
     ] {
         let scaled = env.kubectl(&["scale", "sn/validator-1", &format!("--replicas={count}")]);
         assert!(
-            !scaled.success && scaled.stderr.contains(sentence),
+            !scaled.success && scaled.stderr.contains(expected_error),
             "{count}: {scaled:?}"
         );
     }
-    let node = env.get("stellarnode/validator-1").expect("it is there");
+    let node = env.get("stellarnode/validator-1").expect("the StellarNode");
     assert_eq!(node["spec"]["replicas"], 1);
 }

@@ -1,19 +1,21 @@
-//! `validatorConfig.upgrades` reaches the pod of a validator without a restart, once every node can take it.
+//! A vote for a network upgrade (`validatorConfig.upgrades`) reaches a validator's pod without a restart, once every
+//! node supports the upgrade.
 
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, TWO, TestEnv, Validators, wait_for};
 
-use super::{says, try_patch};
+use crate::fixtures::{merge_patch, patch_spec, resume, suspend, wait_for_message, wait_for_no_condition};
 
-fn vote(env: &TestEnv, validator: &str, upgrades: &Value) {
-    try_patch(env, validator, &json!({ "validatorConfig": { "upgrades": upgrades } })).expect_success("the vote");
+fn set_upgrades(env: &TestEnv, validator: &str, upgrades: &Value) {
+    patch_spec(env, validator, &json!({ "validatorConfig": { "upgrades": upgrades } }));
 }
 
 fn pod(env: &TestEnv, validator: &str) -> Option<Value> {
     env.get(&format!("pod/{validator}-0"))
 }
 
-async fn is_armed_with(env: &TestEnv, validator: &str, expected: Option<&str>) {
+/// Waits until the pod's annotation tells stellar-core to vote for these upgrades, or is absent for `None`.
+async fn wait_until_armed(env: &TestEnv, validator: &str, expected: Option<&str>) {
     wait_for(
         &format!("the pod of {validator} to have {expected:?}"),
         DEFAULT_TIMEOUT,
@@ -25,60 +27,66 @@ async fn is_armed_with(env: &TestEnv, validator: &str, expected: Option<&str>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vote_restarts_nobody_and_waits_for_a_server_that_is_too_old() {
+async fn upgrade_vote_needs_no_restart_and_waits_for_an_outdated_rpc_server() {
     let env = TestEnv::start("upgrades", Options::default()).await;
     let validators = Validators::new(2);
     env.create_stable_network(&validators, 2).await;
-    let pods = || TWO.map(|name| pod(&env, name).expect("a pod")["metadata"]["uid"].clone());
-    let before = pods();
-    let spec = json!({ "nodeType": "SorobanRpc", "network": validators.passphrase(), "version": "25.0.0", "sorobanConfig": {} });
-    let rpc = json!({ "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "rpc" }, "spec": spec });
+    let pod_uids = || TWO.map(|name| pod(&env, name).expect("a pod")["metadata"]["uid"].clone());
+    let before = pod_uids();
+    let spec = json!({
+        "nodeType": "SorobanRpc", "network": validators.passphrase(), "version": "25.0.0", "sorobanConfig": {},
+    });
+    let rpc = json!({
+        "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "rpc" }, "spec": spec,
+    });
     env.apply(&rpc.to_string());
 
-    vote(&env, "validator-1", &json!({ "protocolVersion": 26, "baseFee": 200 }));
-    says(&env, "validator-1", "Upgraded", "/rpc, which supports only protocol 25").await;
-    is_armed_with(&env, "validator-1", Some(r#"{"baseFee":200,"time":0}"#)).await;
+    // The server supports only protocol 25, so only the fee is armed.
+    set_upgrades(&env, "validator-1", &json!({ "protocolVersion": 26, "baseFee": 200 }));
+    wait_for_message(&env, "validator-1", "Upgraded", "/rpc, which supports only protocol 25").await;
+    wait_until_armed(&env, "validator-1", Some(r#"{"baseFee":200,"time":0}"#)).await;
 
-    let unschedulable = json!({ "version": "26.0.0", "nodeSelector": { "no-such": "machine" } });
-    try_patch(&env, "rpc", &json!({ "suspended": true })).expect_success("the suspension");
-    vote(&env, "validator-1", &json!({ "protocolVersion": 25 }));
+    // Protocol 25 can be armed.
+    suspend(&env, "rpc");
+    set_upgrades(&env, "validator-1", &json!({ "protocolVersion": 25 }));
     wait_for("the old pod of the RPC to end", DEFAULT_TIMEOUT, async || {
-        let pods = env.kubectl(&["get", "pods", "-l", "app.kubernetes.io/instance=rpc", "-o", "name"]);
-        pods.expect_success("the pods").is_empty().then_some(())
+        let rpc_pods = env.kubectl(&["get", "pods", "-l", "app.kubernetes.io/instance=rpc", "-o", "name"]);
+        rpc_pods.expect_success("the pods").is_empty().then_some(())
     })
     .await;
     let old_protocol = r#"{"protocolVersion":25,"baseFee":200,"time":0}"#;
-    is_armed_with(&env, "validator-1", Some(old_protocol)).await;
+    wait_until_armed(&env, "validator-1", Some(old_protocol)).await;
 
-    try_patch(&env, "rpc", &unschedulable).expect_success("the version");
-    try_patch(&env, "rpc", &json!({ "suspended": false })).expect_success("the resumption");
-    vote(&env, "validator-1", &json!({ "protocolVersion": "Newest" }));
-    says(&env, "validator-1", "Upgraded", "/rpc, which is not Ready").await;
-    is_armed_with(&env, "validator-1", Some(old_protocol)).await;
+    // A server with the new version also blocks the new protocol while it is not Ready.
+    let unschedulable = json!({ "version": "26.0.0", "nodeSelector": { "no-such": "machine" } });
+    patch_spec(&env, "rpc", &unschedulable);
+    resume(&env, "rpc");
+    set_upgrades(&env, "validator-1", &json!({ "protocolVersion": "Newest" }));
+    wait_for_message(&env, "validator-1", "Upgraded", "/rpc, which is not Ready").await;
+    wait_until_armed(&env, "validator-1", Some(old_protocol)).await;
 
-    try_patch(&env, "rpc", &json!({ "suspended": true })).expect_success("the advice");
-    is_armed_with(
+    // A suspended server blocks nothing.
+    suspend(&env, "rpc");
+    wait_until_armed(
         &env,
         "validator-1",
         Some(r#"{"protocolVersion":26,"baseFee":200,"time":0}"#),
     )
     .await;
-    is_armed_with(&env, "validator-2", None).await;
+    wait_until_armed(&env, "validator-2", None).await;
 
-    vote(&env, "validator-1", &Value::Null);
-    is_armed_with(&env, "validator-1", None).await;
-    wait_for("the condition to go", DEFAULT_TIMEOUT, async || {
-        env.reason("validator-1", "Upgraded").is_none().then_some(())
-    })
-    .await;
-    assert_eq!(pods(), before);
+    set_upgrades(&env, "validator-1", &Value::Null);
+    wait_until_armed(&env, "validator-1", None).await;
+    wait_for_no_condition(&env, "validator-1", "Upgraded").await;
+    assert_eq!(pod_uids(), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pod_of_an_earlier_release_restarts_once_when_it_gets_the_field() {
+async fn pod_of_an_earlier_release_restarts_once_to_arm_an_upgrade() {
     let env = TestEnv::start("upgrades-earlier", Options::default().with("--restart", "never")).await;
     env.apply(&Validators::new(2).manifests([1, 2]));
-    let can_vote = |name: &str| {
+    // Whether a validator's pod can arm upgrades; `None` until it votes.
+    let arms_upgrades = |name: &str| {
         let pod = pod(&env, name).filter(|pod| pod["metadata"]["deletionTimestamp"].is_null())?;
         env.recorder().history().voting().contains(name).then(|| {
             pod["metadata"]["annotations"]
@@ -86,25 +94,28 @@ async fn a_pod_of_an_earlier_release_restarts_once_when_it_gets_the_field() {
                 .is_some()
         })
     };
-    let earlier = r#"{"spec":{"template":{"metadata":{"annotations":{"stellar.org/arms-upgrades":null}}}}}"#;
+
+    // A pod of an earlier release lacks this annotation.
+    let annotations = json!({ "stellar.org/arms-upgrades": null });
+    let remove_annotation = json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } });
     for name in TWO {
-        wait_for("it to vote", DEFAULT_TIMEOUT, async || can_vote(name)).await;
-        env.kubectl(&["patch", &format!("statefulset/{name}"), "--type=merge", "-p", earlier])
-            .expect_success("the template");
+        wait_for("the validator to vote", DEFAULT_TIMEOUT, async || arms_upgrades(name)).await;
+        merge_patch(&env, &format!("statefulset/{name}"), &remove_annotation);
         wait_for("a pod as of an earlier release", DEFAULT_TIMEOUT, async || {
-            can_vote(name).filter(|can| !can)
+            arms_upgrades(name).filter(|can| !can)
         })
         .await;
     }
-    let mut lives = env.recorder().history().pod_counts();
+    let mut expected = env.recorder().history().pod_counts();
 
-    vote(&env, "validator-1", &json!({ "protocolVersion": "Newest" }));
-    is_armed_with(&env, "validator-1", Some(r#"{"protocolVersion":26,"time":0}"#)).await;
-    wait_for("it to vote again", DEFAULT_TIMEOUT, async || {
-        can_vote("validator-1").filter(|can| *can)
+    set_upgrades(&env, "validator-1", &json!({ "protocolVersion": "Newest" }));
+    wait_until_armed(&env, "validator-1", Some(r#"{"protocolVersion":26,"time":0}"#)).await;
+    wait_for("validator-1 to vote again", DEFAULT_TIMEOUT, async || {
+        arms_upgrades("validator-1").filter(|can| *can)
     })
     .await;
     env.wait_for_free_slots().await;
-    lives.entry("validator-1".to_owned()).and_modify(|lives| *lives += 1);
-    assert_eq!(env.recorder().history().pod_counts(), lives);
+
+    expected.entry("validator-1".to_owned()).and_modify(|count| *count += 1);
+    assert_eq!(env.recorder().history().pod_counts(), expected);
 }
