@@ -5,19 +5,19 @@ use test_kit::{DEFAULT_TIMEOUT, Options, SecondNamespace, THREE, TWO, TestEnv, V
 /// The operator manages both namespaces. One of them is named twice: if the operator watched it twice, it would count
 /// each validator twice, and none would ever have loaded the expected list.
 fn options(env: &TestEnv, second: &SecondNamespace) -> Options {
-    let (first, second) = (env.namespace(), second.namespace());
-    let namespaces = format!("{first},{second},{first}");
+    let namespaces = [env.namespace(), second.namespace(), env.namespace()].join(",");
     Options::default().with("--namespace", &namespaces)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_namespace_does_not_affect_another_namespace() {
+async fn deleting_a_namespace_does_not_affect_another_namespace() {
     let env = TestEnv::without_operator("namespace-deleted").await;
     let second = SecondNamespace::create(&env);
     let mut operator = env.ready_replica(&options(&env, &second)).await;
-    let (here, there) = (Validators::new(3), Validators::new(2));
-    env.apply(&here.manifests(1..=2));
-    second.kubectl(&["apply", "-f", "-"], &there.manifests(1..=2));
+    let surviving = Validators::new(3);
+    let doomed = Validators::new(2);
+    env.apply(&surviving.manifests(1..=2));
+    second.kubectl(&["apply", "-f", "-"], &doomed.manifests(1..=2));
     env.wait_until_converged(&TWO).await;
     second.kubectl(
         &[
@@ -40,7 +40,7 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
     let namespace = second.namespace();
     env.cluster()
         .kubectl(&["delete", "namespace", namespace, "--wait=true", "--timeout=270s"], "")
-        .expect_success("the namespace to be gone");
+        .expect_success("delete the namespace");
     assert!(
         operator.is_alive() && operator.is_ready().await,
         "the operator keeps serving"
@@ -52,7 +52,7 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
     );
 
     // The operator still updates the remaining namespace.
-    env.apply(&here.manifests(3..=3));
+    env.apply(&surviving.manifests(3..=3));
     wait_for("the new member to be in the list", DEFAULT_TIMEOUT, async || {
         env.addresses(&THREE).filter(|addresses| env.peers() == *addresses)
     })
@@ -63,7 +63,7 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
     drop(operator);
     let old = env.peers();
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
-        .expect_success("a pod");
+        .expect_success("delete the pod");
     wait_for("the list to follow the pod", DEFAULT_TIMEOUT, async || {
         env.addresses(&THREE).filter(|new| *new != old && env.peers() == *new)
     })
@@ -71,11 +71,11 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
 
     // A replica that starts now waits for the deleted namespace, and `/readyz` says so.
     let late = env.replica(&options(&env, &second), free_port());
-    let waits_for = format!("pods in namespace {namespace}");
+    let expected_message = format!("pods in namespace {namespace}");
     wait_for(
         "the new replica to say what it waits for",
         DEFAULT_TIMEOUT,
-        async || late.readyz().await.contains(&waits_for).then_some(()),
+        async || late.readyz().await.contains(&expected_message).then_some(()),
     )
     .await;
 }

@@ -4,21 +4,23 @@ use std::time::Duration;
 
 use test_kit::{FOUR, Options, TestEnv, Validators, wait_for};
 
+use crate::fixtures::after_one_restart_each;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_each_pod_once_causes_no_further_restart() {
     let env = TestEnv::start("pods-deleted", Options::default()).await;
     env.create_stable_network(&Validators::new(4), 4).await;
     let restarts = env.last_restarts(&FOUR);
-    let lives = env.recorder().history().pod_counts();
+    let pod_counts = env.recorder().history().pod_counts();
 
     for name in FOUR {
-        let before = env.pod_ip(name);
+        let old_ip = env.pod_ip(name);
         env.kubectl(&["delete", &format!("pod/{name}-0")])
             .expect_success("delete");
         wait_for("the list to follow the pod", Duration::from_secs(30), async || {
             let address = env.addresses(&[name])?.into_iter().next()?;
-            let moved = env.pod_ip(name) != before && env.peers().contains(&address) && env.peers().len() == 4;
-            moved.then_some(())
+            let is_listed = env.pod_ip(name) != old_ip && env.peers().contains(&address) && env.peers().len() == 4;
+            is_listed.then_some(())
         })
         .await;
     }
@@ -30,6 +32,6 @@ async fn deleting_each_pod_once_causes_no_further_restart() {
         "the operator restarted no validator"
     );
     let history = env.recorder().history();
-    let expected = lives.into_iter().map(|(name, lives)| (name, lives + 1)).collect();
+    let expected = after_one_restart_each(&pod_counts);
     assert_eq!(history.pod_counts(), expected, "each pod came back once:\n{history}");
 }

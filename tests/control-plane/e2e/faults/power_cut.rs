@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use test_kit::{Options, PodLoss};
 
-/// Longer than every wait of the operator in these tests, the fuse included.
-const CALM: Duration = Duration::from_secs(14);
+/// Longer than every wait of the operator in these tests, `--restart-fuse` included.
+const IDLE_TIME: Duration = Duration::from_secs(14);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn losing_all_six_pods_costs_at_most_three_restarts_with_slow_kubelets() {
@@ -19,9 +19,10 @@ async fn losing_all_six_pods_costs_at_most_three_restarts_with_slow_kubelets() {
         lost: 6,
         dials_peers: false,
         read_late: Some("3"),
-        calm: CALM,
+        calm: IDLE_TIME,
         patience: Duration::from_secs(120),
     };
+
     loss.assert_restart_count("power-cut-late", options, 1..=3).await;
 }
 
@@ -31,9 +32,10 @@ async fn losing_all_six_pods_costs_no_restart_if_they_dial_their_peers() {
         lost: 6,
         dials_peers: true,
         read_late: Some("3"),
-        calm: CALM,
+        calm: IDLE_TIME,
         patience: Duration::from_secs(120),
     };
     let options = Options::default().with("--restart", "live").with("--propagation", "6s");
+
     loss.assert_restart_count("power-cut-live", options, 0..=0).await;
 }

@@ -6,18 +6,21 @@ use std::time::Duration;
 use serde_json::json;
 use test_kit::{Options, TWO, TestEnv, Validators, wait_for};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_of_another_network_is_left_out_and_its_status_says_what_to_do() {
-    let env = TestEnv::start("networks", Options::default()).await;
-    let one = Validators::new(4);
-    env.create_converged(&one, 2).await;
+use crate::fixtures::{list_manifest, patch_spec};
 
-    let other = Validators::new(4);
-    let mut node = other.node(3);
+#[tokio::test(flavor = "multi_thread")]
+async fn node_of_another_network_is_left_off_the_list_and_told_the_fix() {
+    let env = TestEnv::start("networks", Options::default()).await;
+    let first_network = Validators::new(4);
+    env.create_converged(&first_network, 2).await;
+
+    let second_network = Validators::new(4);
+    let mut node = second_network.node(3);
     let name = "stranger";
     node["metadata"]["name"] = json!(name);
-    let items = [other.secret(3), node];
-    env.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string());
+    let items = [second_network.secret(3), node];
+    env.apply(&list_manifest(items));
+
     wait_for(
         "the node of another network to report the conflict",
         Duration::from_secs(30),
@@ -25,6 +28,7 @@ async fn a_node_of_another_network_is_left_out_and_its_status_says_what_to_do() 
     )
     .await;
     env.wait_for_event(name, "NetworkConflict", "knownPeersRef.name").await;
+
     wait_for(
         "the node of another network to vote",
         Duration::from_secs(30),
@@ -41,14 +45,17 @@ async fn a_node_of_another_network_is_left_out_and_its_status_says_what_to_do() 
     );
 
     // The message recommends another list.
-    let apart = json!({ "spec": { "validatorConfig": { "knownPeersRef": { "name": "others" } } } }).to_string();
-    env.kubectl(&["patch", &format!("stellarnode/{name}"), "--type=merge", "-p", &apart])
-        .expect_success("patch");
-    wait_for("a list of its own", Duration::from_secs(60), async || {
-        let list = env.get("configmap/others")?;
-        let address = env.addresses(&[name])?.into_iter().next()?;
-        (list["data"]["KNOWN_PEERS"] == json!(address)).then_some(())
-    })
+    let separate_list = json!({ "validatorConfig": { "knownPeersRef": { "name": "others" } } });
+    patch_spec(&env, name, &separate_list);
+    wait_for(
+        "the node to be in a separate list",
+        Duration::from_secs(60),
+        async || {
+            let list = env.get("configmap/others")?;
+            let address = env.addresses(&[name])?.into_iter().next()?;
+            (list["data"]["KNOWN_PEERS"] == json!(address)).then_some(())
+        },
+    )
     .await;
     assert_eq!(Some(env.peers()), env.addresses(&TWO));
 }

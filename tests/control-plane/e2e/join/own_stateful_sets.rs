@@ -1,103 +1,129 @@
-//! The label `stellar.org/join` connects a user's own StatefulSets, which stay the user's.
+//! The label `stellar.org/join` connects a user's own StatefulSets (user-managed nodes), which stay the user's.
 
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, UserManagedNodes, wait_for};
 
+use crate::fixtures::pod_template;
+
 #[tokio::test(flavor = "multi_thread")]
-async fn one_label_connects_stateful_sets_of_the_charts_shape() {
+async fn join_label_connects_stateful_sets_that_restart_only_on_request() {
     let env = TestEnv::start("own-connected", Options::default()).await;
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    // A restart would wait for the third after its deletion, if a quorum set needed it.
-    let set = json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": [guests.keys.public_key(1), guests.keys.public_key(2)] });
-    (1..=2).for_each(|number| guests.apply(number, &json!({ "QUORUM_SET": set })));
-    guests.wait_for_status("Voting", &[1, 2]).await;
-    assert!(guests.run("wait").contains("the StatefulSets are up to date"));
-    let pods = guests.pod_fields(".metadata.uid", &[1, 2]);
-    guests.apply(3, &json!({}));
-    guests.apply(4, &json!({ "NODE_IS_VALIDATOR": false, "QUORUM_SET": set }));
-    guests.wait_for_status("Watching", &[4]).await;
-    guests.wait_for_list(&[1, 2, 3]).await;
-    guests
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    // A restart would wait for core-3 after its deletion, if a quorum set needed it.
+    let quorum_set =
+        json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": [nodes.keys.public_key(1), nodes.keys.public_key(2)] });
+    (1..=2).for_each(|number| nodes.apply(number, &json!({ "QUORUM_SET": quorum_set })));
+    nodes.wait_for_status("Voting", &[1, 2]).await;
+    assert!(nodes.run("wait").contains("the StatefulSets are up to date"));
+    let pods = nodes.pod_fields(".metadata.uid", &[1, 2]);
+
+    // A third validator and a watcher join. Only validators are listed.
+    nodes.apply(3, &json!({}));
+    nodes.apply(4, &json!({ "NODE_IS_VALIDATOR": false, "QUORUM_SET": quorum_set }));
+    nodes.wait_for_status("Watching", &[4]).await;
+    nodes.wait_for_list(&[1, 2, 3]).await;
+
+    // A second pod of a validator is refused.
+    nodes
         .kubectl("scale statefulset core-3 --replicas 2", "")
-        .expect_success("a scale");
+        .expect_success("scale core-3");
     wait_for("the refusal of its second pod", DEFAULT_TIMEOUT, async || {
-        let events = guests.kubectl("get events --field-selector reason=FailedCreate", "");
+        let events = nodes.kubectl("get events --field-selector reason=FailedCreate", "");
         events.expect_success("Events").contains("has one pod").then_some(())
     })
     .await;
-    guests.wait_for_status("SecondPod", &[3]).await;
-    guests
+    nodes.wait_for_status("SecondPod", &[3]).await;
+
+    // core-3 leaves.
+    nodes
         .kubectl("delete statefulset core-3", "")
-        .expect_success("a StatefulSet");
-    guests.wait_for_list(&[1, 2]).await;
+        .expect_success("delete core-3");
+    nodes.wait_for_list(&[1, 2]).await;
     assert_eq!(
-        guests.pod_fields(".metadata.uid", &[1, 2]),
+        nodes.pod_fields(".metadata.uid", &[1, 2]),
         pods,
-        "a join and a leave restart nobody"
+        "a join and a leave restart no pod"
     );
     assert_eq!(
-        guests
+        nodes
             .kubectl("get poddisruptionbudgets -o name", "")
             .expect_success("budgets"),
         ""
     );
-    let watcher = guests.pod_fields(".metadata.uid", &[4]);
-    guests.restart_all(&[1, 2]).await;
-    assert_ne!(guests.pod_fields(".metadata.uid", &[4]), watcher);
+
+    // `restart --all` replaces the pods of the validators and of the watcher.
+    let watcher_uid = nodes.pod_fields(".metadata.uid", &[4]);
+    nodes.restart_all(&[1, 2]).await;
+    assert_ne!(nodes.pod_fields(".metadata.uid", &[4]), watcher_uid);
     env.wait_for_event("core-1", "Restarting", "a restart was requested")
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_repeated_apply_changes_the_template_and_the_label_takes_everything_with_it() {
+async fn reapplying_keeps_the_template_and_removing_the_label_restores_it() {
     let env = TestEnv::without_operator("own-kept").await;
-    let first = env.ready_replica(&Options::default()).await;
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    let template = |name: &str| env.get(&format!("statefulset/{name}")).unwrap()["spec"]["template"].take();
-    let write = |how: &str, set: &Value| {
-        guests
-            .kubectl(&format!("{how} -f -"), &set.to_string())
-            .expect_success(how)
+    let operator = env.ready_replica(&Options::default()).await;
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    let write = |verb: &str, set: &Value| {
+        nodes
+            .kubectl(&format!("{verb} -f -"), &set.to_string())
+            .expect_success(verb)
     };
-    let ways = [(1, "apply"), (2, "apply --server-side"), (3, "replace")].map(|(number, how)| {
-        let (name, labelled) = (format!("core-{number}"), UserManagedNodes::stateful_set(number));
-        let mut plain = labelled.clone();
-        plain["spec"]["template"]["metadata"]["labels"] = json!({ "app": name });
-        write(&how.replace("replace", "create"), &plain);
-        let before = template(&name);
-        write(how, &labelled);
-        assert_eq!(template(&name)["spec"]["containers"][2]["name"], "health", "{how}");
-        (how, [(labelled, template(&name)), (plain, before)], name)
-    });
-    first.terminate().await;
+
+    // Each kubectl verb writes one StatefulSet, first without the label and then with it.
+    let mut later_writes = Vec::new();
+    for (number, verb) in [(1, "apply"), (2, "apply --server-side"), (3, "replace")] {
+        let name = format!("core-{number}");
+        let labelled = UserManagedNodes::stateful_set(number);
+        let mut unlabelled = labelled.clone();
+        unlabelled["spec"]["template"]["metadata"]["labels"] = json!({ "app": name });
+        write(&verb.replace("replace", "create"), &unlabelled);
+        let original_template = pod_template(&env, &name);
+
+        write(verb, &labelled);
+
+        assert_eq!(
+            pod_template(&env, &name)["spec"]["containers"][2]["name"],
+            "health",
+            "{verb}"
+        );
+        later_writes.push((verb, labelled, pod_template(&env, &name)));
+        later_writes.push((verb, unlabelled, original_template));
+    }
+
+    // After an upgrade of the operator, each manifest gives the same template as before.
+    operator.terminate().await;
     let _upgraded = env
         .ready_replica(&Options::default().with("--operator-image", "stellar-operator:next"))
         .await;
-    for (how, steps, name) in ways {
-        for (set, expected) in steps {
-            write(how, &set);
-            assert_eq!(template(&name), expected, "{how}");
-        }
+    for (verb, set, expected_template) in later_writes {
+        write(verb, &set);
+
+        let name = set["metadata"]["name"].as_str().expect("a name");
+        assert_eq!(pod_template(&env, name), expected_template, "{verb}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_metrics_and_events_name_each_failure() {
+async fn each_misconfiguration_shows_in_events_peers_and_metrics() {
     let env = TestEnv::without_operator("own-failures").await;
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 6);
-    guests.apply(1, &json!({}));
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 6);
+
+    // Each node has a different problem. core-1 is created before the webhook runs.
+    nodes.apply(1, &json!({}));
     let operator = env.ready_replica(&Options::default()).await;
-    guests.apply(2, &json!({}));
-    guests.wait_for_list(&[2]).await;
-    guests.apply(3, &json!({ "HTTP_PORT": 0 }));
-    guests.apply(4, &json!({ "NETWORK_PASSPHRASE": "Another ; 2026" }));
-    guests.apply(5, &json!({ "NODE_SEED": guests.keys.seed(2) }));
-    guests.apply(6, &json!({}));
-    guests.wait_for_status("Voting", &[6]).await;
-    guests
+    nodes.apply(2, &json!({}));
+    nodes.wait_for_list(&[2]).await;
+    nodes.apply(3, &json!({ "HTTP_PORT": 0 }));
+    nodes.apply(4, &json!({ "NETWORK_PASSPHRASE": "Another ; 2026" }));
+    nodes.apply(5, &json!({ "NODE_SEED": nodes.keys.seed(2) }));
+    nodes.apply(6, &json!({}));
+    nodes.wait_for_status("Voting", &[6]).await;
+    nodes
         .kubectl("annotate pod core-6-0 test.stellar.org/blocked=true", "")
-        .expect_success("the pod");
-    for (number, reason, words) in [
+        .expect_success("block the sidecar of core-6");
+
+    for (number, reason, text) in [
         (1, "NotAdmitted", "kubectl rollout restart statefulset core-1"),
         (2, "SeedInUse", "core-5-0"),
         (3, "CommandPortClosed", "HTTP_PORT=11626"),
@@ -105,26 +131,30 @@ async fn peers_metrics_and_events_name_each_failure() {
         (5, "SeedInUse", "core-2-0"),
         (6, "SidecarUnreachable", "port 11628"),
     ] {
-        env.wait_for_event(&format!("core-{number}"), reason, words).await;
-        guests.wait_for_status(reason, &[number]).await;
+        env.wait_for_event(&format!("core-{number}"), reason, text).await;
+        nodes.wait_for_status(reason, &[number]).await;
         let series = format!(r#"node_type="StatefulSet",condition="Connected",status="False",reason="{reason}""#);
         assert!(operator.metrics().await.contains(&series), "{reason}");
     }
-    guests
+
+    // The command that the Event suggests fixes core-1.
+    nodes
         .kubectl("rollout restart statefulset core-1", "")
-        .expect_success("the advice");
-    guests.wait_for_list(&[1, 2, 5, 6]).await;
+        .expect_success("restart core-1");
+    nodes.wait_for_list(&[1, 2, 5, 6]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_is_listed_beside_stellar_nodes() {
+async fn user_managed_node_joins_the_list_but_not_the_disruption_budget() {
     let env = TestEnv::start("own-beside", Options::default().with("--restart", "live")).await;
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    env.create_stable_network(&guests.keys, 3).await;
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    env.create_stable_network(&nodes.keys, 3).await;
     let budget = || env.get("poddisruptionbudget/stellar-peers").unwrap()["spec"].take();
     let before = budget();
-    guests.apply(4, &json!({}));
-    guests.wait_for_status("Voting", &[4]).await;
+
+    nodes.apply(4, &json!({}));
+    nodes.wait_for_status("Voting", &[4]).await;
+
     wait_for("all four to be listed", DEFAULT_TIMEOUT, async || {
         (env.peers().len() == 4).then_some(())
     })
@@ -133,43 +163,35 @@ async fn it_is_listed_beside_stellar_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_labels_of_a_stellar_node_point_to_this_one_where_they_lead_nowhere() {
+async fn validator_labels_without_join_label_get_advice_to_add_it() {
     let env = TestEnv::start("own-labels", Options::default()).await;
-    let (guests, mut set) = (
-        UserManagedNodes::new(env.cluster(), env.namespace(), 4),
-        UserManagedNodes::stateful_set(1),
-    );
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    let mut set = UserManagedNodes::stateful_set(1);
     let labels = json!({
         "app": "core-1", "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "validator",
         "app.kubernetes.io/instance": "core-1",
     });
     set["metadata"]["labels"] = labels.clone();
     set["spec"]["template"]["metadata"]["labels"] = labels;
-    let created = guests.kubectl("create -f -", &set.to_string());
+
+    let created = nodes.kubectl("create -f -", &set.to_string());
     assert!(
         created.success && created.stderr.contains("stellar.org/join"),
         "{created:?}"
     );
-    let mut node = guests.keys.node(1);
+
+    // A StellarNode of the same name gives the same advice in its status.
+    let mut node = nodes.keys.node(1);
     node["metadata"]["name"] = json!("core-1");
     env.apply(&node.to_string());
-    let conditions = wait_for("its pod to be Ready", DEFAULT_TIMEOUT, async || {
+    let conditions = wait_for("the pod to be Ready", DEFAULT_TIMEOUT, async || {
         let mut node = env.get("stellarnode/core-1")?;
         (test_kit::reason_of(&node, "Voting")? == "PodReady").then(|| node["status"]["conditions"].take())
     })
     .await;
-    let of = |name: &str| {
-        conditions
-            .as_array()
-            .unwrap()
-            .iter()
-            .find(|one| one["type"] == name)
-            .unwrap()
-    };
-    assert_eq!(of("Voting")["status"], "Unknown");
-    assert!(
-        of("PeersReady")["message"]
-            .to_string()
-            .contains("stellar.org/join=stellar-peers")
-    );
+    let conditions = conditions.as_array().unwrap();
+    let condition = |kind: &str| conditions.iter().find(|condition| condition["type"] == kind).unwrap();
+    assert_eq!(condition("Voting")["status"], "Unknown");
+    let message = condition("PeersReady")["message"].to_string();
+    assert!(message.contains("stellar.org/join=stellar-peers"), "{message}");
 }

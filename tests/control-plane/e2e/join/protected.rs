@@ -3,66 +3,76 @@
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, Release, TestEnv, UserManagedNodes, operator_binary, wait_for};
 
-const WAIT: &str = "wait --timeout 4m";
+const WAIT_COMMAND: &str = "wait --timeout 4m";
 
-/// On a busy machine, a start must not pass for a fault that ends `wait`.
-fn patient() -> Options {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Webhook {
+    Running,
+    Stopped,
+}
+
+/// Long timeouts, so that `wait` does not mistake a slow start on a busy machine for a fault.
+fn long_timeouts() -> Options {
     Options::default().with("--catch-up", "2m").with("--propagation", "1m")
 }
 
-fn stored(env: &TestEnv, name: &str) -> Value {
+fn stored_stateful_set(env: &TestEnv, name: &str) -> Value {
     env.get(&format!("statefulset/{name}")).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_release_joins_survives_a_bad_upgrade_and_leaves() {
-    let env = TestEnv::start("protected", patient()).await;
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    // Its first pod with a sidecar finds no other on the list.
+async fn helm_release_joins_rolls_back_a_bad_upgrade_and_leaves_cleanly() {
+    let env = TestEnv::start("protected", long_timeouts()).await;
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    // The first pod with a sidecar finds no other pod on the peer list, so the config names a peer.
     let good = Release::new("core", 1..=3).with_config("KNOWN_PEERS", json!(["127.0.0.1:1"]));
-    let keys = [1, 2, 3].map(|number| guests.keys.public_key(number));
+    let keys = [1, 2, 3].map(|number| nodes.keys.public_key(number));
     let good = good.with_config("QUORUM_SET", json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": keys }));
     let plain = good.without_join_label();
-    plain.upgrade(&guests).expect_success("the install");
-    guests
+    plain.upgrade(&nodes).expect_success("the install");
+    nodes
         .kubectl("rollout status statefulset core", "")
-        .expect_success("its pods");
-    let before = stored(&env, "core");
-    let replaces = |expected: &[&str], change: &dyn Fn() -> String| {
-        let pods = guests.pods();
+        .expect_success("the first rollout");
+    let before = stored_stateful_set(&env, "core");
+    let assert_replaces_pods = |expected: &[&str], change: &dyn Fn() -> String| {
+        let pods = nodes.pods();
         change();
-        println!("{}", guests.run(WAIT));
-        assert_eq!(guests.replaced(&pods), expected);
+        println!("{}", nodes.run(WAIT_COMMAND));
+        assert_eq!(nodes.replaced(&pods), expected);
     };
     let all = ["core-0", "core-1", "core-2"];
-    replaces(&all, &|| good.upgrade(&guests).expect_success("the label"));
+
+    // Adding the label replaces every pod, and a requested restart only one.
+    assert_replaces_pods(&all, &|| good.upgrade(&nodes).expect_success("add the label"));
     assert_eq!(env.peers().len(), 3);
-    replaces(&["core-1"], &|| guests.run("restart core-1"));
+    assert_replaces_pods(&["core-1"], &|| nodes.run("restart core-1"));
     env.wait_for_event("core", "Restarting", "pod core-1: ").await;
     wait_for("a drain to be allowed", DEFAULT_TIMEOUT, async || {
-        guests.can_evict("core-2").then_some(())
+        nodes.can_evict("core-2").then_some(())
     })
     .await;
 
-    let pods = guests.pods();
-    good.with_config("NODE_SEED", guests.keys.seed(4))
-        .upgrade(&guests)
+    // A bad upgrade stops at the first pod, and a rollback replaces only that pod.
+    let pods = nodes.pods();
+    good.with_config("NODE_SEED", nodes.keys.seed(4))
+        .upgrade(&nodes)
         .expect_success("a wrong seed");
-    let waited = guests.call(operator_binary(), WAIT);
+    let waited = nodes.call(operator_binary(), WAIT_COMMAND);
     assert!(
         !waited.success && waited.stderr.contains("approve-restart"),
         "{waited:?}"
     );
-    assert_eq!(guests.replaced(&pods), ["core-0"]);
-    assert_eq!(all.map(|pod| guests.can_evict(pod)), [true, false, false]);
-    replaces(&["core-0"], &|| {
-        guests.helm("rollback core").expect_success("the rollback")
+    assert_eq!(nodes.replaced(&pods), ["core-0"]);
+    assert_eq!(all.map(|pod| nodes.can_evict(pod)), [true, false, false]);
+    assert_replaces_pods(&["core-0"], &|| {
+        nodes.helm("rollback core").expect_success("the rollback")
     });
 
-    replaces(&all, &|| plain.upgrade(&guests).expect_success("no label"));
-    assert_eq!(stored(&env, "core")["spec"], before["spec"]);
+    // Removing the label restores the original StatefulSet.
+    assert_replaces_pods(&all, &|| plain.upgrade(&nodes).expect_success("remove the label"));
+    assert_eq!(stored_stateful_set(&env, "core")["spec"], before["spec"]);
     wait_for("no trace of the operator", DEFAULT_TIMEOUT, async || {
-        let left = guests
+        let left = nodes
             .kubectl("get statefulsets,pods,poddisruptionbudgets -o json", "")
             .expect_success("the objects");
         (!left.contains("\"stellar.org/")).then_some(())
@@ -71,31 +81,33 @@ async fn a_running_release_joins_survives_a_bad_upgrade_and_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_client_releases_a_held_change_with_the_operator_or_without() {
+async fn no_update_replaces_pods_during_a_pause_even_without_the_operator() {
     let env = TestEnv::without_operator("protected-held").await;
-    let operator = env.ready_replica(&patient()).await;
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    let ways = ["helm", "apply", "apply --server-side", "replace"].into_iter().zip(1..);
-    let ways: Vec<_> = ways
-        .map(|(how, seed)| (how, Release::new(&format!("core{seed}"), [seed])))
+    let operator = env.ready_replica(&long_timeouts()).await;
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    let clients = ["helm", "apply", "apply --server-side", "replace"].into_iter().zip(1..);
+    let releases_by_client: Vec<_> = clients
+        .map(|(client, seed)| (client, Release::new(&format!("core{seed}"), [seed])))
         .collect();
-    let send = |how: &str, release: &Release| match how {
-        "helm" => release.upgrade(&guests),
-        _ => guests.kubectl(&format!("{how} -f -"), &release.manifests(&guests)),
+    let send = |client: &str, release: &Release| match client {
+        "helm" => release.upgrade(&nodes),
+        _ => nodes.kubectl(&format!("{client} -f -"), &release.manifests(&nodes)),
     };
-    guests
+    nodes
         .kubectl(
             &format!("annotate namespace {} stellar.org/pause-restarts=true", env.namespace()),
             "",
         )
-        .expect_success("a pause");
-    for (how, release) in &ways {
-        send(&how.replace("replace", "create"), release).expect_success(how);
+        .expect_success("pause");
+    for (client, release) in &releases_by_client {
+        send(&client.replace("replace", "create"), release).expect_success(client);
     }
-    guests.run(WAIT);
-    let pods = guests.pods();
-    let send_all = |has_webhook: bool| {
-        for (how, release) in &ways {
+    nodes.run(WAIT_COMMAND);
+    let pods = nodes.pods();
+
+    // Whatever a client sends, the StatefulSet keeps `OnDelete`. Without the webhook, a policy may refuse the change.
+    let assert_changes_stay_blocked = |webhook: Webhook| {
+        for (client, release) in &releases_by_client {
             let bad = release.broken();
             let rolling = Release {
                 strategy: json!({ "type": "RollingUpdate" }),
@@ -103,113 +115,122 @@ async fn no_client_releases_a_held_change_with_the_operator_or_without() {
             };
             let plain = bad.without_join_label();
             for sent in [&bad, &bad, &rolling, &rolling, &plain, &bad] {
-                let output = send(how, sent);
-                assert!(
-                    output.success || (!has_webhook && output.stderr.contains("stellar-operator-protect")),
-                    "{how}: {output:?}"
-                );
+                let output = send(client, sent);
+                let is_refused_by_policy =
+                    webhook == Webhook::Stopped && output.stderr.contains("stellar-operator-protect");
+                assert!(output.success || is_refused_by_policy, "{client}: {output:?}");
                 assert_eq!(
-                    stored(&env, &release.name)["spec"]["updateStrategy"],
+                    stored_stateful_set(&env, &release.name)["spec"]["updateStrategy"],
                     json!({ "type": "OnDelete" }),
-                    "{how}"
+                    "{client}"
                 );
             }
         }
     };
-    send_all(true);
+    assert_changes_stay_blocked(Webhook::Running);
     operator.terminate().await;
-    send_all(false);
-    assert_eq!(guests.pods(), pods);
+    assert_changes_stay_blocked(Webhook::Stopped);
+
+    assert_eq!(nodes.pods(), pods);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
-    let env = TestEnv::start("protected-adopted", patient()).await;
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+async fn pod_without_a_pvc_is_replaced_only_after_data_loss_is_accepted() {
+    let env = TestEnv::start("protected-adopted", long_timeouts()).await;
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
     let release = Release::new("core-1", [1]).with_config("KNOWN_PEERS", json!(["127.0.0.1:1"]));
-    guests
+    nodes
         .kubectl(
             "apply -f -",
-            &release.without_join_label().manifests_without_pvc(&guests),
+            &release.without_join_label().manifests_without_pvc(&nodes),
         )
-        .expect_success("no claim");
-    guests
+        .expect_success("a StatefulSet without a PVC");
+    nodes
         .kubectl("rollout status statefulset core-1", "")
-        .expect_success("its pod");
-    let pods = guests.pods();
+        .expect_success("the first rollout");
+    let pods = nodes.pods();
 
-    guests
+    // A new StatefulSet with a PVC adopts the pod, whose ledger is on an `emptyDir`.
+    nodes
         .kubectl("delete statefulset core-1 --cascade=orphan", "")
-        .expect_success("an orphan");
-    guests
-        .kubectl("apply -f -", &release.manifests(&guests))
-        .expect_success("a claim");
-    guests.wait_for_status("WaitsForPerson", &[1]).await;
-    let labelled = guests.kubectl("label statefulset core-1 stellar.org/accept-data-loss=true", "");
+        .expect_success("orphan the pod");
+    nodes
+        .kubectl("apply -f -", &release.manifests(&nodes))
+        .expect_success("a StatefulSet with a PVC");
+    nodes.wait_for_status("WaitsForPerson", &[1]).await;
+
+    // Neither a label instead of the annotation nor a partition has an effect.
+    let labelled = nodes.kubectl("label statefulset core-1 stellar.org/accept-data-loss=true", "");
     assert!(labelled.stderr.contains("works only as an annotation"), "{labelled:?}");
     let partition = json!({ "spec": { "updateStrategy": { "rollingUpdate": { "partition": 1 } } } });
-    let pinned = guests.kubectl(&format!("patch statefulset core-1 --patch {partition}"), "");
+    let pinned = nodes.kubectl(&format!("patch statefulset core-1 --patch {partition}"), "");
     assert!(
         !pinned.success && pinned.stderr.contains("ignores partitions"),
         "{pinned:?}"
     );
-    assert_eq!(guests.pods(), pods);
+    assert_eq!(nodes.pods(), pods);
 
-    guests
+    nodes
         .kubectl("annotate statefulset core-1 stellar.org/accept-data-loss=true", "")
-        .expect_success("the loss");
-    let approval = guests
+        .expect_success("accept the data loss");
+    let approve_command = nodes
         .wait_for_suggested_command("core-1", "no sidecar to report its key")
         .await;
-    guests.kubectl(&approval, "").expect_success("the key");
-    guests.run(WAIT);
-    assert_eq!(guests.replaced(&pods), ["core-1-0"]);
+    nodes
+        .kubectl(&approve_command, "")
+        .expect_success("approve the restart");
+    nodes.run(WAIT_COMMAND);
+    assert_eq!(nodes.replaced(&pods), ["core-1-0"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_change_and_then_the_missing_vote_hold_the_others_until_their_commands() {
-    let env = TestEnv::start("protected-gate", patient()).await;
-    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+async fn failed_change_and_missing_quorum_block_restarts_until_overridden() {
+    let env = TestEnv::start("protected-gate", long_timeouts()).await;
+    let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
     let releases = [1, 2, 3, 4].map(|seed| Release::new(&format!("core-{seed}"), [seed]));
     let apply = |release: &Release| {
-        guests
-            .kubectl("apply -f -", &release.manifests(&guests))
-            .expect_success("a release")
+        nodes
+            .kubectl("apply -f -", &release.manifests(&nodes))
+            .expect_success("apply")
     };
     for release in &releases {
         apply(release);
     }
-    guests.run(WAIT);
-    let pods = guests.pods();
+    nodes.run(WAIT_COMMAND);
+    let pods = nodes.pods();
+
+    // core-1 gets a change with which it cannot vote, and is then deleted.
     apply(&releases[0].broken());
     wait_for("the bad template to reach its pod", DEFAULT_TIMEOUT, async || {
-        (guests.pods() != pods).then_some(())
+        (nodes.pods() != pods).then_some(())
     })
     .await;
-    guests
+    nodes
         .kubectl("delete statefulset core-1 --cascade=foreground", "")
         .expect_success("the deletion");
 
-    let pods = guests.pods();
+    // A change of core-2 needs two commands: one for the failed change, and one for the missing vote of core-1.
+    let pods = nodes.pods();
     apply(&releases[1].with_config("LOG_COLOR", true));
-    let approval = guests.wait_for_suggested_command("core-2", "stopped or deleted").await;
-    guests.kubectl(&approval, "").expect_success("the approval");
-    let anyway = guests.wait_for_suggested_command("core-2", "needs 3 of its 4").await;
-    assert!(!guests.can_evict("core-3-0"));
-    assert_eq!(guests.pods(), pods);
-    guests.kubectl(&anyway, "").expect_success("the override");
-    guests.run(WAIT);
-    assert_eq!(guests.replaced(&pods), ["core-2-0"]);
+    let approve_command = nodes.wait_for_suggested_command("core-2", "stopped or deleted").await;
+    nodes.kubectl(&approve_command, "").expect_success("the approval");
+    let override_command = nodes.wait_for_suggested_command("core-2", "needs 3 of its 4").await;
+    assert!(!nodes.can_evict("core-3-0"));
+    assert_eq!(nodes.pods(), pods);
+    nodes.kubectl(&override_command, "").expect_success("the override");
+    nodes.run(WAIT_COMMAND);
+    assert_eq!(nodes.replaced(&pods), ["core-2-0"]);
 
+    // `peers` warns of another budget only if it selects a protected pod.
     for (name, app) in [("second", "core-3"), ("unrelated", "shop")] {
-        guests
+        nodes
             .kubectl(
                 &format!("create poddisruptionbudget {name} --selector app={app} --min-available 1"),
                 "",
             )
             .expect_success(name);
     }
-    let warnings = guests.call(operator_binary(), "peers").stderr;
+    let warnings = nodes.call(operator_binary(), "peers").stderr;
     assert!(
         warnings.contains("/second selects pod core-3-0") && !warnings.contains("unrelated"),
         "{warnings}"

@@ -2,20 +2,21 @@
 
 use test_kit::{FOUR, Options, TestEnv, Validators};
 
-use super::{CALM, are_connected, one_joins_and_one_leaves};
+use super::fixtures::{IDLE_TIME, add_one_validator_and_suspend_another};
+use crate::fixtures::wait_until_connected;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_join_and_a_suspension_cause_no_restart() {
+async fn joins_and_suspensions_cause_no_restart() {
     let env = TestEnv::start("unlinked", Options::default().with("--restart", "unlinked")).await;
     let validators = Validators::new(5);
     env.apply(&validators.manifests(1..=4));
-    are_connected(&env, &FOUR).await;
-    tokio::time::sleep(CALM).await;
+    wait_until_connected(&env, &FOUR).await;
+    tokio::time::sleep(IDLE_TIME).await;
     let before = env.recorder().history().pod_counts();
     // If no pod found the others in the list at its start, it is enough that one restarts and loads their addresses.
     assert!(before.values().sum::<usize>() <= 5, "{before:?}");
 
-    one_joins_and_one_leaves(&env, &validators).await;
+    add_one_validator_and_suspend_another(&env, &validators).await;
 
     let history = env.recorder().history();
     let mut expected = before;

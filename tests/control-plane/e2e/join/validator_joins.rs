@@ -1,8 +1,8 @@
 //! A fourth validator joins three; the three restart one by one, the fourth does not.
 
-use std::collections::BTreeMap;
-
 use test_kit::{FOUR, Options, TestEnv, Validators};
+
+use crate::fixtures::{after_one_restart_each, assert_one_down_at_a_time};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn existing_members_restart_one_by_one_and_the_new_one_does_not() {
@@ -15,14 +15,13 @@ async fn existing_members_restart_one_by_one_and_the_new_one_does_not() {
     env.wait_until_converged(&FOUR).await;
 
     let history = env.recorder().history();
-    let mut expected: BTreeMap<String, usize> = before.into_iter().map(|(name, lives)| (name, lives + 1)).collect();
+    let mut expected = after_one_restart_each(&before);
     expected.insert("validator-4".to_owned(), 1);
     assert_eq!(
         history.pod_counts(),
         expected,
         "one restart each, none of the new member:\n{history}"
     );
-    let down = history.max_concurrent_outages(&[]);
-    assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
+    assert_one_down_at_a_time(&history);
     assert_eq!(env.disconnected_pairs(&FOUR), [], "each pair is connected");
 }
