@@ -1,74 +1,85 @@
-//! Named situations with a wrong clock.
+//! Tests peer discovery on a simulated cluster while the operator's clock, or the date of a peer list, is wrong.
 
 use jiff::SignedDuration;
 
-use super::groups::{minutes, network_of};
+use super::groups::idle_network;
 use super::plan_checks::assert_converged;
 use super::world::{Millis, time};
 use crate::controller::model::options::RestartMode;
 
 const HOUR: Millis = 3_600_000;
-const JUMPS: [Millis; 4] = [HOUR, -HOUR, 24 * HOUR, -24 * HOUR];
+const CLOCK_ERRORS: [Millis; 4] = [HOUR, -HOUR, 24 * HOUR, -24 * HOUR];
 
-/// A clock that jumps forth and back.
-fn there_and_back(jump: Millis) -> impl Fn(i64) -> Millis {
-    move |cycle| if cycle % 20 < 10 { jump } else { 0 }
+/// Returns the error in each cycle of a clock that is wrong for ten cycles, then right for ten, and so on.
+fn jumping_clock(error: Millis) -> impl Fn(i64) -> Millis {
+    move |cycle| if cycle % 20 < 10 { error } else { 0 }
 }
 
 #[test]
-fn a_clock_jump_causes_no_write_at_rest_and_no_second_restart_in_a_rollout() {
-    let at_rest = network_of(4, RestartMode::Changed);
-    for jump in JUMPS {
-        let mut rest = at_rest.clone();
-        let (restarts, writes) = (rest.restarts(), rest.lists.len());
-        rest.run_with_clock(200, there_and_back(jump));
-        assert_eq!(
-            (rest.restarts(), rest.lists.len()),
-            (restarts, writes),
-            "{jump} ms at rest"
-        );
+fn clock_jumps_cause_no_restart_or_list_write_in_idle_network() {
+    let idle = idle_network(4, RestartMode::Changed);
 
-        let mut world = network_of(4, RestartMode::Changed);
-        world.join(|_| {});
-        world.run_with_clock(400, there_and_back(jump));
-        assert_eq!(world.tally.max_down, 1, "{jump} ms");
-        world.run(minutes(60));
+    for error in CLOCK_ERRORS {
+        let mut world = idle.clone();
+
+        world.run_cycles_with_clock_error(200, jumping_clock(error));
+
+        assert_eq!(world.restart_count(), idle.restart_count(), "off by {error} ms");
+        assert_eq!(world.list_writes.len(), idle.list_writes.len(), "off by {error} ms");
+    }
+}
+
+#[test]
+fn validators_restart_one_at_a_time_while_clock_jumps() {
+    for error in CLOCK_ERRORS {
+        let mut world = idle_network(4, RestartMode::Changed);
+        world.name_case(&format!("off by {error} ms"));
+
+        // A new member makes the others restart.
+        world.add_validator();
+        world.run_cycles_with_clock_error(400, jumping_clock(error));
+        world.assert_restarted_one_at_a_time();
+
+        world.run_minutes(60);
         assert_converged(&world);
     }
 }
 
 #[test]
-fn a_split_group_is_linked_soon_although_its_list_was_written_with_a_wrong_clock() {
-    let at_rest = network_of(6, RestartMode::Changed);
-    for jump in JUMPS {
-        let mut world = at_rest.clone();
-        let before = world.restarts();
-        world.cut_the_power();
+fn group_reconnects_after_power_cut_when_list_was_written_with_wrong_clock() {
+    let idle = idle_network(6, RestartMode::Changed);
+
+    for error in CLOCK_ERRORS {
+        let mut world = idle.clone();
+        world.name_case(&format!("off by {error} ms"));
+        let restarts_before = world.restart_count();
+        world.cut_power();
         // Long enough to write the list, too short to restart a validator.
-        world.run_with_clock(30, |_| jump);
-        assert_eq!(world.restarts(), before);
-        world.run(minutes(12));
-        assert!(
-            world.restarts() - before <= 4,
-            "{jump} ms: {} restarts",
-            world.restarts() - before
-        );
+        world.run_cycles_with_clock_error(30, |_| error);
+        world.assert_restart_count(restarts_before);
+
+        world.run_minutes(12);
+
+        let restarts = world.restart_count() - restarts_before;
+        assert!(restarts <= 4, "off by {error} ms: {restarts} restarts");
         assert_converged(&world);
-        assert_eq!(world.tally.max_down, 1);
+        world.assert_restarted_one_at_a_time();
     }
 }
 
 #[test]
-fn a_split_group_is_linked_soon_although_its_list_is_dated_in_the_future() {
-    let mut world = network_of(6, RestartMode::Changed);
-    let before = world.restarts();
-    world.edit_list("stellar", |list| {
-        list.version = time(0) + SignedDuration::from_hours(24 * 365);
-    });
-    world.cut_the_power();
-    world.run(minutes(12));
-    assert!(world.restarts() - before <= 3, "{} restarts", world.restarts() - before);
+fn group_reconnects_after_power_cut_when_list_is_dated_in_future() {
+    let mut world = idle_network(6, RestartMode::Changed);
+    let restarts_before = world.restart_count();
+    let next_year = time(0) + SignedDuration::from_hours(24 * 365);
+    world.edit_list("stellar", |list| list.version = next_year);
+
+    world.cut_power();
+    world.run_minutes(12);
+
+    let restarts = world.restart_count() - restarts_before;
+    assert!(restarts <= 3, "{restarts} restarts");
     assert_converged(&world);
-    let version = world.published().values().next().unwrap().version;
-    assert!(version <= time(world.now), "{version}");
+    let list_date = world.peer_lists().values().next().unwrap().version;
+    assert!(list_date <= time(world.now), "the list is still dated {list_date}");
 }

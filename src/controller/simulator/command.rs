@@ -92,9 +92,8 @@ impl World {
                 annotation,
                 value,
             } => {
-                // `releases` are the manifests that the simulated user has applied.
                 let index = self
-                    .releases
+                    .manifests
                     .iter()
                     .position(|manifest| manifest.kind == *kind && manifest.id == *id)
                     .unwrap();
@@ -104,19 +103,20 @@ impl World {
         }
     }
 
-    /// Runs the command that `message` suggests. Returns `false` if there is none.
-    pub(super) fn run_command_in(&mut self, message: &str) -> bool {
+    /// Runs the command that `message` suggests. Panics if there is none.
+    #[track_caller]
+    pub(super) fn run_suggested_command(&mut self, message: &str) {
         let Some(command) = Command::find_in(message) else {
-            return false;
+            panic!("no command in: {message}\n{}", self.describe());
         };
         self.run_command(&command);
-        true
     }
 }
 
 #[test]
-fn the_wording_around_a_command_is_ignored() {
+fn find_in_ignores_wording_around_command() {
     let expected = Command::DeletePod(NodeId::new("stellar", "s0-0"));
+
     for message in [
         "to continue: kubectl delete pod s0-0 --namespace stellar",
         "Run `kubectl delete pod s0-0 --namespace stellar`, then wait.",

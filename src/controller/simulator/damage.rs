@@ -35,7 +35,7 @@ impl Host {
     /// Returns `true` if a new pod could not vote here, whatever its template.
     pub(super) fn is_faulty(&self) -> bool {
         let blocks_new_pods = self.no_machine || self.never_terminates || self.start_fault.is_some();
-        blocks_new_pods || self.broken || self.lags_since.is_some() || self.crashes
+        blocks_new_pods || self.cannot_vote || self.lags_since.is_some() || self.crashes
     }
 }
 
@@ -55,10 +55,10 @@ impl World {
         }
     }
 
-    /// Deletes the release's pod, and keeps its replacements from starting.
-    pub(super) fn block_pod(&mut self, release: usize, fault: StartFault) {
-        self.host(release).start_fault = Some(fault);
-        self.kill_pod(release);
+    /// Deletes the manifest's pod, and keeps its replacements from starting.
+    pub(super) fn block_pod(&mut self, index: usize, fault: StartFault) {
+        self.host(index).start_fault = Some(fault);
+        self.kill_pod(index);
     }
 
     /// Deletes a ConfigMap that the templates of all existing pods need.
@@ -67,9 +67,9 @@ impl World {
         self.consensus.pruned.extend(versions);
     }
 
-    /// Deletes the PVC of the release's first pod. Kubernetes keeps the PVC until that pod is gone.
-    pub(super) fn delete_pvc(&mut self, release: usize) {
-        let pod = self.pod(release);
+    /// Deletes the PVC of the manifest's first pod. Kubernetes keeps the PVC until that pod is gone.
+    pub(super) fn delete_pvc(&mut self, index: usize) {
+        let pod = self.pod(index);
         let volumes = self.api.pods.all[&pod]["spec"]["volumes"].as_array().unwrap();
         let name = volumes
             .iter()
@@ -97,7 +97,7 @@ impl World {
         let faults = &self.consensus;
         version.is_good()
             && !faults.pruned.contains(&version)
-            && faults.hung != Some(version)
-            && faults.crashing != Some(version)
+            && faults.hung_version != Some(version)
+            && faults.crashing_version != Some(version)
     }
 }

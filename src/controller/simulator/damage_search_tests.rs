@@ -1,37 +1,40 @@
-//! Searches the rollouts that begin in a damaged network, and shows that the search notices a missing safeguard.
+//! Searches simulated rollouts in a damaged network for violated invariants, and tests the search itself.
+//!
+//! A search is a list of *stages*, each with a pause and the events to try after it. It tries every combination. A
+//! `Short` pause is 15 s, and a `Long` pause lasts until the cluster settles.
 
 use super::damage::StartFault::{MissingConfig, Unschedulable};
 use super::events::Event::{self, *};
 use super::events::Layout;
 use super::search::Pause::{self, Instant, Long, Short};
-use super::search::{self, Bounds};
+use super::search::{self, Bounds, NEEDS_MANUAL_ACTION};
 use super::world::INITIAL_VERSION;
-use super::world::Version::{Crashing, FailsEarly, Good, Mute};
+use super::world::Version::{Crashing, FailsEarly, Good, NeverVotes};
 
 /// The commits that start a rollout.
 const CHANGES: [Event; 9] = [
     Upgrade(Good(2)),
-    Upgrade(Mute),
+    Upgrade(NeverVotes),
     Upgrade(FailsEarly),
     Upgrade(Crashing),
     Rotate(Good(2)),
     DeleteLastAndUpgrade,
     DeleteLastAndRotate(Good(2)),
-    DeleteLastAndRotate(Mute),
+    DeleteLastAndRotate(NeverVotes),
     ReplaceLastAndUpgrade,
 ];
 
 /// The layouts whose restarts the operator controls from the start.
 const LAYOUTS: [Layout; 9] = [
-    Layout::Generated,
-    Layout::Five,
-    Layout::Joined,
-    Layout::Releases,
+    Layout::FourNodes,
+    Layout::FiveNodes,
+    Layout::TwoNamespaces,
+    Layout::ThreeStatefulSets,
     Layout::Mixed,
     Layout::Organisation,
-    Layout::Alone,
-    Layout::Three,
-    Layout::PublicReleases,
+    Layout::SingleNode,
+    Layout::ThreeNodes,
+    Layout::PublicStatefulSets,
 ];
 
 fn count_violations(layouts: &[Layout], stages: &[(Pause, &[Event])]) -> usize {
@@ -45,7 +48,7 @@ fn count_violations(layouts: &[Layout], stages: &[(Pause, &[Event])]) -> usize {
 #[test]
 #[ignore = "make simulation"]
 fn change_is_safe_after_any_damage() {
-    let layouts = [Layout::Generated, Layout::Three, Layout::Mixed];
+    let layouts = [Layout::FourNodes, Layout::ThreeNodes, Layout::Mixed];
 
     for pause in [Instant, Long] {
         let violations = count_violations(&layouts, &[(Instant, &Event::DAMAGE), (pause, &CHANGES)]);
@@ -59,17 +62,24 @@ fn change_is_safe_after_any_damage() {
 fn waiting_change_is_safe_when_another_validator_fails() {
     let stages: [(Pause, &[Event]); 3] = [
         (Instant, &Event::DAMAGE),
-        (Long, &[Upgrade(Good(2)), Upgrade(Mute)]),
-        (Short, &[Freeze, Partition, LoseLastMachine]),
+        (Long, &[Upgrade(Good(2)), Upgrade(NeverVotes)]),
+        (Short, &[CoreHangs, Partition, LoseLastMachine]),
     ];
 
-    assert_eq!(count_violations(&[Layout::Generated], &stages), 0);
+    assert_eq!(count_violations(&[Layout::FourNodes], &stages), 0);
 }
 
 #[test]
 #[ignore = "make search"]
-fn long_search_of_damage_before_and_after_a_change() {
-    let reactions = [Upgrade(Good(0)), Upgrade(Good(4)), Stop, Delete, Evict, NewLeader];
+fn long_search_finds_no_violation_with_damage_before_and_after_change() {
+    let reactions = [
+        Upgrade(Good(0)),
+        Upgrade(Good(4)),
+        StopFirst,
+        DeleteFirst,
+        EvictLast,
+        NewLeader,
+    ];
     let later_events = [&Event::DAMAGE[..], &reactions].concat();
 
     let mut violations = 0;
@@ -87,7 +97,7 @@ fn long_search_of_damage_before_and_after_a_change() {
 
 #[test]
 #[ignore = "make search"]
-fn long_search_of_damage_during_a_rollout() {
+fn long_search_finds_no_violation_with_damage_during_rollout() {
     let mut violations = count_violations(&LAYOUTS, &[(Instant, &CHANGES), (Short, &Event::DAMAGE)]);
     violations += count_violations(
         &LAYOUTS,
@@ -103,16 +113,20 @@ fn long_search_of_damage_during_a_rollout() {
 
 #[test]
 #[ignore = "make simulation"]
-fn search_finds_fault_when_its_safeguard_is_disabled() {
+fn search_finds_violation_only_when_safeguard_is_disabled() {
     type Sequence<'a> = &'a [(Pause, Event)];
     let change_after_pvc_deletion: Sequence = &[(Instant, DeletePvc), (Long, Upgrade(Good(2)))];
     let change_after_eviction: Sequence = &[(Instant, KillPod), (Instant, Upgrade(FailsEarly))];
-    let halt_while_waiting: Sequence = &[(Instant, LastHangs), (Long, Upgrade(Mute)), (Long, Partition)];
+    let halt_while_waiting: Sequence = &[
+        (Instant, LastStopsVoting),
+        (Long, Upgrade(NeverVotes)),
+        (Long, Partition),
+    ];
     let removal_with_rotation: Sequence = &[(Instant, DeleteLastAndRotate(Good(2)))];
     let hang_beside_blocked_pod: Sequence = &[
         (Instant, Block(MissingConfig)),
         (Long, Upgrade(Good(2))),
-        (Short, Freeze),
+        (Short, CoreHangs),
     ];
     let fix_beside_blocked_pod: Sequence = &[
         (Instant, AllCrash),
@@ -121,6 +135,7 @@ fn search_finds_fault_when_its_safeguard_is_disabled() {
     ];
     let replacement: Sequence = &[(Instant, ReplaceLastAndUpgrade)];
 
+    // The disabled safeguards, the events, and the start of the expected violation's message.
     let cases: [(&[&str], Sequence, &str); 8] = [
         (&["deleted PVC"], change_after_pvc_deletion, "R12"),
         (&["repair trial"], change_after_eviction, "R18"),
@@ -129,23 +144,24 @@ fn search_finds_fault_when_its_safeguard_is_disabled() {
         (&["old template", "replace old template"], removal_with_rotation, "R17"),
         (&["unchanged hang"], hang_beside_blocked_pod, "R14"),
         (&["stuck repair"], fix_beside_blocked_pod, "R14"),
-        (&["replace first"], replacement, "a good change"),
+        (&["replace first"], replacement, NEEDS_MANUAL_ACTION),
     ];
     for (safeguards, sequence, rule) in cases {
         let stages = sequence
             .iter()
             .map(|(pause, event)| (*pause, std::slice::from_ref(event)));
         let bounds = Bounds {
-            rollouts: &[(Layout::Generated, INITIAL_VERSION)],
+            rollouts: &[(Layout::FourNodes, INITIAL_VERSION)],
             stages: stages.collect(),
         };
 
-        let violations = search::run_without_checks(safeguards, &bounds).violations;
+        let findings = search::run_without_checks(safeguards, &bounds);
 
         assert_eq!(search::count_violations(&bounds), 0, "with {safeguards:?}");
         assert!(
-            violations.iter().any(|(_, message)| message.starts_with(rule)),
-            "without {safeguards:?}: {violations:?}"
+            findings.has_violation(rule),
+            "without {safeguards:?}: {:?}",
+            findings.violations
         );
     }
 }

@@ -3,35 +3,35 @@
 use std::process::Command;
 
 use crate::controller::rollout::gate::CHECKS;
-use crate::controller::rollout::gate::disabled_checks::VARIABLE as DISABLED_CHECK_ENV;
+use crate::controller::rollout::gate::disabled_checks::DISABLED_CHECK_ENV;
 
 /// Names a safeguard outside the gate that tests can also disable: checking that a pod without a sidecar has a PVC.
-pub(super) const OWN_VOLUMES: &str = "own volumes";
+pub(super) const PVC_SAFEGUARD: &str = "PVC without sidecar";
 
 #[test]
 #[ignore = "make simulation"]
-fn a_test_fails_without_each_check_of_the_gate() {
+fn disabling_any_gate_check_makes_a_test_fail() {
     // The name of each check, and a filter that selects the test which depends on it.
     #[rustfmt::skip]
     let tests = [
         ("stalled slot",      "a_stalled_slot_holds_its_own_group"),
         ("free slot",         "the_namespace_whose_last_slot_is_the_longest_ago"),
-        ("one pod of a list", "labelled_pods_go_one_at_a_time"),
+        ("one pod of a list", "user_managed_pods_restart_one_at_a_time_even_with_two_slots"),
         ("other restarts",    "a_pod_about_to_be_replaced_without_a_known_slot"),
         ("another voter",     "a_changed_view_alone_restarts_no_member"),
-        ("ledger",            "a_claim_that_comes_with_the_template"),
-        ("failed change",     "a_revert_ends_no_hold"),
-        ("held change",       "a_held_version_stays_out_of_a_slow_restart"),
-        ("old template",      "released_change_that_is_bad_reaches_one"),
-        ("quorum set first",  "a_set_shrinks_with_the_running_version"),
+        ("ledger",            "pod_without_pvc_needs_approval_to_stop_even_if_new_template_has_pvc"),
+        ("failed change",     "failed_change_hold_survives_revert_and_ends_with_one_approval"),
+        ("held change",       "held_version_is_not_applied_during_slow_restart_for_peers"),
+        ("old template",      "bad_released_change_reaches_one_validator_and_can_be_fixed"),
+        ("quorum set first",  "smaller_quorum_set_rolls_out_before_upgrade_from_same_commit"),
         ("quorum sets",       "others_wait_for_a_member_that_voted_once"),
-        ("labelled pods",     "labelled_pods_go_one_at_a_time"),
+        ("labelled pods",     "user_managed_restart_waits_for_missing_pod_that_had_no_sidecar"),
         ("organisation",      "no_drain_evicts_a_validator_while_another_is_missing"),
-        ("witnesses",         "a_dead_validator_outside_holds_restarts"),
-        ("joined budgets",    "a_drain_across_namespaces"),
-        ("spacing",           "a_public_network_keeps_the_spacing"),
+        ("witnesses",         "stopped_outside_validator_blocks_restarts_and_evictions_until_it_returns"),
+        ("joined budgets",    "drain_across_namespaces_evicts_one_validator_at_a_time_and_finishes"),
+        ("spacing",           "restarts_are_over_a_minute_apart_only_on_public_network"),
         ("window",            "a_slot_that_outlasts_the_window"),
-        ("closed budget",     "a_slot_is_used_only_once_the_budget"),
+        ("closed budget",     "slot_holder_restarts_only_after_budget_is_closed"),
     ];
     assert_eq!(tests.map(|(check, _)| check), CHECKS.map(|check| check.name));
 
@@ -40,6 +40,7 @@ fn a_test_fails_without_each_check_of_the_gate() {
             .arg(test)
             .envs([(DISABLED_CHECK_ENV, check), ("RUST_BACKTRACE", "0")])
             .output();
+
         let output = String::from_utf8(run.unwrap().stdout).unwrap();
         assert!(output.contains("0 passed; 1 failed"), "{check}: {output}");
     }

@@ -1,515 +1,586 @@
-//! Tests: named situations for rules R17 and R18, and for the checks of the gate.
+//! Tests the gate on a simulated cluster: a restart must not cost the network its quorum (R17), and a failed change
+//! must not spread (R18).
+//!
+//! Every network starts with the version `Good(0)`, and a rollout begins at validator 0. `assert_held_by` takes the
+//! name of a gate check: "witnesses" asks the quorum observers, and "labelled pods" waits for user-managed pods.
 
 use serde_json::json;
 
 use super::consensus::KeySet;
 use super::events::{Event, Layout};
+use super::fixtures::NetworkBuilder;
+use super::search::finish_with_suggested_commands;
 use super::user::Quorum;
 use super::world::Version::{self, *};
-use super::world::{World, time};
-use crate::controller::discovery::decide::make_plan;
+use super::world::World;
 use crate::controller::model::options::QuorumGuard;
 use crate::controller::rollout::gate::CHECKS;
 use crate::labels;
+use crate::peers::NodeId;
 
-impl World {
-    /// Runs until all is at rest, and returns the message of the first restart that this check holds.
-    #[track_caller]
-    pub(super) fn held_by(&mut self, check: &str) -> String {
-        self.settle();
-        let hold = self
-            .operator
-            .plan
-            .rollout
-            .holds
-            .iter()
-            .find(|(_, hold)| hold.check == check);
-        let (node, hold) = hold.unwrap_or_else(|| panic!("{check} holds nothing\n{}", self.describe()));
-        let notice = self
-            .operator
-            .notices()
-            .into_iter()
-            .find(|notice| notice.node == *node && notice.message.contains(hold.wait.reason()));
-        notice
-            .unwrap_or_else(|| panic!("no status says it\n{}", self.describe()))
-            .message
-    }
-
-    #[track_caller]
-    pub(super) fn assert_finishes(&mut self) {
-        self.settle();
-        assert!(self.is_done(), "{}", self.describe());
-    }
-
-    /// Whether this check holds a restart at some moment.
-    fn is_ever_held_by(&mut self, check: &str) -> bool {
-        self.run_until(|world| {
-            world
-                .operator
-                .plan
-                .rollout
-                .holds
-                .values()
-                .any(|hold| hold.check == check)
-        })
-    }
+fn add_join_label_with_version(world: &mut World, version: Version) {
+    world.edit_all_manifests(|manifest| {
+        manifest.has_join_label = true;
+        manifest.version = version;
+    });
 }
 
-fn four_nodes() -> World {
-    World::new(&[], 4, 0, |_| {})
+fn remove_join_label_with_version(world: &mut World, version: Version) {
+    world.edit_all_manifests(|manifest| {
+        manifest.has_join_label = false;
+        manifest.version = version;
+    });
+}
+
+/// Gives four StatefulSets the join label and `version` at once, so the user must confirm the first new pod's key.
+fn network_with_unconfirmed_key(version: Version) -> World {
+    let mut world = Layout::Unlabelled.world();
+    add_join_label_with_version(&mut world, version);
+    world.settle();
+    world.assert_pods_running(version, 1);
+    world
+}
+
+fn overwrite_rollout_record(world: &mut World, lease: &NodeId, record: &str) {
+    let patch = json!({ "metadata": { "annotations": { labels::ROLLOUT: record } } });
+    world.api.leases.patch(lease, &patch);
 }
 
 #[test]
-fn stopping_or_deleting_the_broken_validator_releases_no_bad_version() {
-    for layout in [Layout::Generated, Layout::Releases] {
+fn bad_version_stays_held_when_broken_validator_is_stopped_or_deleted() {
+    for layout in [Layout::FourNodes, Layout::ThreeStatefulSets] {
         let mut stalled = layout.world();
+        stalled.name_case(&format!("{layout:?}"));
         stalled.set_version(Crashing);
-        stalled.held_by("stalled slot");
+        stalled.assert_held_by("stalled slot");
+
         for events in [
-            &[Event::Stop][..],
-            &[Event::Delete],
-            &[Event::EarlierRelease, Event::Delete],
+            &[Event::StopFirst][..],
+            &[Event::DeleteFirst],
+            &[Event::OlderOperatorState, Event::DeleteFirst],
         ] {
             let mut world = stalled.clone();
-            events.iter().for_each(|event| world.apply_event(*event));
-            assert!(world.held_by("failed change").contains("approve-restart="));
-            assert_eq!(
-                (world.count(Crashing), world.voting()),
-                (0, world.releases.len() - 1),
-                "{layout:?} {events:?}"
-            );
+            world.name_case(&format!("{layout:?}, {events:?}"));
+
+            world.apply_events(events);
+            let message = world.assert_held_by("failed change");
+            assert!(message.contains("approve-restart="), "{}: {message}", world.case);
+            world.assert_pods_running(Crashing, 0);
+            world.assert_voter_count(world.manifests.len() - 1);
+
+            // Even a good version waits until the broken validator is back.
             world.set_version(Good(1));
-            world.held_by("failed change");
+            world.assert_held_by("failed change");
             world.apply_event(Event::BringBack);
-            world.assert_finishes();
+            world.assert_rollout_finishes();
         }
     }
 }
 
 #[test]
-fn a_program_that_asks_no_pod_also_knows_the_veto_of_a_second_need() {
-    let mut world = World::new(&[], 5, 2, |_| {});
+fn plan_without_polling_includes_veto_behind_failed_change_hold() {
+    let mut world = NetworkBuilder::stellar_nodes(5).outside_validators(2).build();
     world.set_version(Crashing);
     world.settle();
     world.apply_event(Event::OutsiderStops);
-    world.run(20);
-    world.apply_event(Event::Delete);
-    world.held_by("failed change");
-    assert_eq!(world.restarts(), 1, "the witnesses hold the restarts for peers");
-    let unasked = make_plan(&world.api.observe(time(world.now)), &world.operator.options);
-    let holds = unasked.rollout.holds.values();
-    let holds: Vec<_> = holds.map(|hold| (hold.check, hold.veto.is_some())).collect();
-    assert_eq!(holds, [("failed change", true); 4]);
+    world.run_seconds(20);
+    // The deletion gives the other four a second reason to restart: their peers have changed.
+    world.apply_event(Event::DeleteFirst);
+    world.assert_held_by("failed change");
+    assert_eq!(world.restart_count(), 1, "observers must veto the restarts for peers");
+
+    let plan = world.plan_without_polling();
+
+    let holds = plan.rollout.holds.values();
+    let checks_and_vetoes: Vec<_> = holds.map(|hold| (hold.check, hold.veto.is_some())).collect();
+    assert_eq!(checks_and_vetoes, [("failed change", true); 4]);
 }
 
 #[test]
-fn a_revert_ends_no_hold_and_one_approval_does() {
-    let mut world = World::new(&[], 7, 0, |_| {});
-    world.set_version(Mute);
+fn failed_change_hold_survives_revert_and_ends_with_one_approval() {
+    let mut world = NetworkBuilder::stellar_nodes(7).build();
+    world.set_version(NeverVotes);
     world.settle();
-    world.apply_event(Event::Delete);
+    world.apply_event(Event::DeleteFirst);
     world.set_version(Good(0));
-    world.assert_finishes();
+    world.assert_rollout_finishes();
+
     world.set_version(Good(1));
-    let message = world.held_by("failed change");
-    assert!(world.run_command_in(&message));
-    world.assert_finishes();
+    let message = world.assert_held_by("failed change");
+
+    world.run_suggested_command(&message);
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn a_removed_validator_votes_elsewhere_only_if_all_witnesses_hear_it() {
-    let mut world = World::new(&[], 7, 0, |_| {});
-    world.set_version(Mute);
+fn failed_change_hold_ends_only_when_all_observers_see_deleted_validator_vote() {
+    let mut world = NetworkBuilder::stellar_nodes(7).build();
+    world.set_version(NeverVotes);
     world.settle();
-    world.apply_event(Event::Delete);
+    world.apply_event(Event::DeleteFirst);
     world.set_version(Good(1));
-    world.consensus.liar = Some(KeySet::first_of_release(1));
-    world.run(600);
-    world.held_by("failed change");
-    world.consensus.outside = KeySet::single(KeySet::first_of_release(0));
-    world.assert_finishes();
+
+    // One observer falsely reports votes from the deleted validator.
+    world.consensus.lying_observer = Some(KeySet::first_for_manifest(1));
+    world.run_seconds(600);
+    world.assert_held_by("failed change");
+
+    // The deleted validator really votes again, from outside the cluster.
+    world.consensus.outside = KeySet::single(KeySet::first_for_manifest(0));
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn an_approval_leaves_the_quorum_to_restart_anyway_which_counts_for_one_pod() {
-    let mut world = Layout::Releases.world();
-    world.set_version(Mute);
+fn each_pod_that_quorum_needs_requires_restart_anyway_even_after_approval() {
+    let mut world = Layout::ThreeStatefulSets.world();
+    world.set_version(NeverVotes);
     world.settle();
-    world.apply_event(Event::Stop);
+    world.apply_event(Event::StopFirst);
     world.set_version(Good(1));
-    for (check, upgraded) in [("failed change", 0), ("witnesses", 0), ("witnesses", 1)] {
-        let message = world.held_by(check);
-        assert_eq!(world.count(Good(1)), upgraded);
-        assert!(world.run_command_in(&message));
+
+    for (step, check, upgraded_pods) in [
+        ("approve-restart", "failed change", 0),
+        ("first restart-anyway", "witnesses", 0),
+        ("second restart-anyway", "witnesses", 1),
+    ] {
+        world.name_case(step);
+        let message = world.assert_held_by(check);
+        world.assert_pods_running(Good(1), upgraded_pods);
+        world.run_suggested_command(&message);
     }
-    world.assert_finishes();
+
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn a_version_that_fails_after_its_slot_holds_the_others_and_their_drains() {
-    let mut world = Layout::PublicReleases.world();
+fn version_that_fails_after_its_slot_blocks_restarts_and_evictions() {
+    let mut world = Layout::PublicStatefulSets.world();
+
     world.set_version(FailsLate);
-    world.held_by("failed change");
-    world.apply_event(Event::Stop);
-    world.held_by("failed change");
-    assert_eq!(world.restarts(), 1);
-    assert!(!world.evict(&world.pod(1)), "it would return with that version");
+    world.assert_held_by("failed change");
+
+    world.apply_event(Event::StopFirst);
+    world.assert_held_by("failed change");
+    world.assert_restart_count(1);
+    // An evicted pod would return with the failed version.
+    world.assert_eviction_refused(1);
 }
 
 #[test]
-fn a_version_that_comes_with_the_removal_of_the_label_and_fails_late_holds_the_others() {
-    let mut world = World::new(&[1; 7], 0, 0, |_| {});
-    world.upgrade_all(|values| (values.joins, values.version) = (false, FailsLate));
-    world.held_by("failed change");
-    assert_eq!(
-        world.count(FailsLate),
-        2,
-        "the second began before the first had failed"
-    );
+fn late_failure_stops_rollout_that_also_removes_join_label() {
+    let mut world = NetworkBuilder::single_pod_stateful_sets(7).build();
+
+    remove_join_label_with_version(&mut world, FailsLate);
+    world.assert_held_by("failed change");
+    // The second restart began before the first pod had failed.
+    world.assert_pods_running(FailsLate, 2);
+
     world.set_version(Good(0));
-    world.assert_finishes();
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn a_revert_passes_a_failed_change() {
-    for mut world in [World::new(&[], 7, 0, |_| {}), World::new(&[1; 7], 0, 0, |_| {})] {
-        world.upgrade_all(|values| {
-            values.version = if values.seed == KeySet::first_of_release(1) {
-                Mute
-            } else {
-                Good(1)
-            }
+fn revert_is_not_held_by_failed_change() {
+    for (case, mut world) in [
+        ("StellarNodes", NetworkBuilder::stellar_nodes(7).build()),
+        ("StatefulSets", NetworkBuilder::single_pod_stateful_sets(7).build()),
+    ] {
+        world.name_case(case);
+        world.edit_all_manifests(|manifest| {
+            let is_second = manifest.seed == KeySet::first_for_manifest(1);
+            manifest.version = if is_second { NeverVotes } else { Good(1) };
         });
         world.settle();
-        world.upgrade(1, |values| values.replicas = 0);
-        world.held_by("failed change");
-        assert_eq!(world.count(Good(1)), 1);
+        world.suspend(1);
+        world.assert_held_by("failed change");
+        world.assert_pods_running(Good(1), 1);
+
         world.set_version(Good(0));
-        world.assert_finishes();
+
+        world.assert_rollout_finishes();
     }
 }
 
 #[test]
-fn a_dead_validator_outside_holds_restarts_and_drains_until_it_is_back() {
-    let mut world = Layout::Releases.world();
+fn stopped_outside_validator_blocks_restarts_and_evictions_until_it_returns() {
+    let mut world = Layout::ThreeStatefulSets.world();
     world.apply_event(Event::OutsiderStops);
-    world.run(20);
-    assert!(!world.evict(&world.pod(0)));
+    world.run_seconds(20);
+    world.assert_eviction_refused(0);
+
     world.set_version(Good(1));
-    let message = world.held_by("witnesses");
-    let unasked = make_plan(&world.api.observe(time(world.now)), &world.operator.options);
-    assert!(
-        unasked
-            .user_managed
-            .statuses
-            .values()
-            .any(|(condition, _)| condition.message == message),
-        "`peers` shows it"
-    );
-    let budgets = world.api.budgets.version;
+    let message = world.assert_held_by("witnesses");
+    let plan = world.plan_without_polling();
+    let mut statuses = plan.user_managed.statuses.values();
+    let is_reported = statuses.any(|(condition, _)| condition.message == message);
+    assert!(is_reported, "the `peers` command must show the hold");
+
+    // A new leader keeps the hold, and never opens the budget.
+    let budget_writes = world.api.budgets.version;
     world.apply_event(Event::NewLeader);
-    world.held_by("witnesses");
-    assert_eq!((world.restarts(), world.api.budgets.version), (0, budgets));
+    world.assert_held_by("witnesses");
+    world.assert_restart_count(0);
+    assert_eq!(world.api.budgets.version, budget_writes);
+
     world.consensus.outside = KeySet::outside(1);
-    world.assert_finishes();
-    assert!(world.evict(&world.pod(0)));
+    world.assert_rollout_finishes();
+    world.assert_eviction_succeeds(0);
 }
 
 #[test]
-fn a_witness_takes_no_veto_back_by_its_silence_and_the_guard_can_only_warn() {
-    let mut world = World::new(&[], 3, 1, |_| {});
+fn veto_of_unreachable_observer_lasts_until_quorum_guard_is_set_to_warn() {
+    let mut world = NetworkBuilder::stellar_nodes(3).outside_validators(1).build();
     world.apply_event(Event::OutsiderStops);
-    world.run(20);
+    world.run_seconds(20);
+
     world.apply_event(Event::BlockSidecars);
     world.set_version(Good(1));
-    world.held_by("witnesses");
+    world.assert_held_by("witnesses");
+
     world.operator.options.quorum_guard = QuorumGuard::Warn;
-    assert!(world.run_until(|world| {
-        world
-            .operator
-            .plan
-            .slots
-            .values()
-            .any(|slots| !slots.halting.is_empty())
-    }));
-    world.assert_finishes();
+    world.wait_until(|world| !world.halt_warnings().is_empty());
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn a_slow_version_keeps_its_slot_and_a_revert_reaches_it_while_it_looks_healthy() {
-    for mut world in [World::new(&[], 7, 0, |_| {}), Layout::Releases.world()] {
-        world.set_version(Slow);
-        assert!(world.run_until(|world| !world.operator.plan.rollout.missed_holders.is_empty()));
-        world.set_version(Good(0));
-        world.run(25);
-        assert_eq!(world.count(Slow), 0, "{}", world.describe());
-        world.assert_finishes();
-        assert_eq!(world.restarts(), 2);
-    }
-}
-
-#[test]
-fn a_suspended_or_deleted_validator_is_excused_for_peers_and_not_for_a_version() {
-    for events in [
-        &[Event::Stop][..],
-        &[Event::Delete],
-        &[Event::BlockSidecars, Event::Stop],
-        &[Event::BlockSidecars, Event::Delete],
+fn revert_reaches_slow_validator_while_it_still_looks_healthy() {
+    for (case, mut world) in [
+        ("StellarNodes", NetworkBuilder::stellar_nodes(7).build()),
+        ("StatefulSets", Layout::ThreeStatefulSets.world()),
     ] {
-        let mut world = four_nodes();
-        events.iter().for_each(|event| world.apply_event(*event));
-        world.assert_finishes();
-        assert_eq!(world.restarts(), 3, "{events:?}");
-        world.set_version(Good(1));
-        world.held_by("witnesses");
-        assert_eq!(world.restarts(), 3, "{events:?}");
-        assert!(!world.evict(&world.pod(1)));
+        world.name_case(case);
+        world.set_version(Slow);
+        // The slot holder reports that it votes, but the other validators miss its votes.
+        world.wait_until(|world| !world.operator.plan.rollout.missed_holders.is_empty());
+
+        world.set_version(Good(0));
+        world.run_seconds(25);
+
+        world.assert_pods_running(Slow, 0);
+        world.assert_rollout_finishes();
+        world.assert_restart_count(2);
     }
 }
 
 #[test]
-fn a_fifth_joins_three_are_upgraded_and_a_dead_key_leaves_without_a_person() {
-    let mut world = Layout::Generated.world();
+fn removed_validator_blocks_upgrade_but_not_restarts_for_peers() {
+    for events in [
+        &[Event::StopFirst][..],
+        &[Event::DeleteFirst],
+        &[Event::BlockSidecars, Event::StopFirst],
+        &[Event::BlockSidecars, Event::DeleteFirst],
+    ] {
+        let mut world = NetworkBuilder::stellar_nodes(4).build();
+        world.name_case(&format!("{events:?}"));
+
+        world.apply_events(events);
+        world.assert_rollout_finishes();
+        world.assert_restart_count(3);
+
+        world.set_version(Good(1));
+        world.assert_held_by("witnesses");
+        world.assert_restart_count(3);
+        world.assert_eviction_refused(1);
+    }
+}
+
+#[test]
+fn fifth_validator_joins_without_manual_action() {
+    let mut world = Layout::FourNodes.world();
+
     world.apply_event(Event::AddValidator);
-    world.assert_finishes();
-    assert_eq!(world.voting(), 5);
-    let mut world = Layout::Three.world();
+
+    world.assert_rollout_finishes();
+    world.assert_voter_count(5);
+}
+
+#[test]
+fn three_validators_that_need_each_other_upgrade_without_manual_action() {
+    let mut world = Layout::ThreeNodes.world();
+
     world.set_version(Good(1));
-    world.assert_finishes();
-    let mut world = World::new(&[], 3, 1, |_| {});
+
+    world.assert_rollout_finishes();
+}
+
+#[test]
+fn stopped_validator_is_dropped_from_quorum_sets_without_manual_action() {
+    let mut world = NetworkBuilder::stellar_nodes(3).outside_validators(1).build();
     world.apply_event(Event::OutsiderStops);
-    world.run(20);
-    world.upgrade_all(|values| values.quorum = Quorum::Written((0..3).map(KeySet::first_of_release).collect(), 67));
-    world.assert_finishes();
-    assert_eq!(world.restarts(), 3);
+    world.run_seconds(20);
+
+    world.edit_all_manifests(|manifest| manifest.quorum = Quorum::two_thirds_of(KeySet::first_validators(3)));
+
+    world.assert_rollout_finishes();
+    world.assert_restart_count(3);
 }
 
 #[test]
-fn no_restart_waits_for_the_key_of_a_replaced_seed_unless_the_sets_keep_it() {
-    let mut world = Layout::Generated.world();
+fn replaced_seed_does_not_block_rollout_with_generated_quorum_set() {
+    let mut world = Layout::FourNodes.world();
+
     world.host(0).has_new_seed = true;
     world.set_version(Good(1));
-    world.assert_finishes();
 
-    let mut world = four_nodes();
+    world.assert_rollout_finishes();
+}
+
+#[test]
+fn replaced_seed_blocks_rollout_until_written_quorum_sets_have_new_key() {
+    let mut world = NetworkBuilder::stellar_nodes(4).build();
+
     world.host(0).has_new_seed = true;
     world.set_version(Good(1));
-    world.held_by("witnesses");
-    let keys = world.processes.values().map(|process| process.key).collect();
-    world.upgrade_all(|values| values.quorum = Quorum::Written(keys, 67));
-    world.assert_finishes();
+    world.assert_held_by("witnesses");
+
+    let current_keys = world.processes.values().map(|process| process.key).collect();
+    world.edit_all_manifests(|manifest| manifest.quorum = Quorum::two_thirds_of(current_keys));
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn pods_that_stop_while_they_wait_get_a_version_that_another_has_proved() {
-    let mut world = Layout::PublicReleases.world();
+fn proven_version_reaches_pods_that_stop_voting_while_they_wait() {
+    let mut world = Layout::PublicStatefulSets.world();
     world.set_version(Good(1));
-    assert!(world.run_until(|world| world.count(Good(1)) == 1 && world.voting() == 3));
-    world.consensus.hung = Some(Good(0));
-    world.assert_finishes();
+    world.wait_until(|world| world.pods_running(Good(1)) == 1 && world.voter_count() == 3);
+
+    world.consensus.hung_version = Some(Good(0));
+
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn a_slot_is_used_only_once_the_budget_allows_no_eviction() {
-    for mut world in [four_nodes(), Layout::Releases.world()] {
-        world.operator.faults.budgets_fail = true;
+fn slot_holder_restarts_only_after_budget_is_closed() {
+    for (case, mut world) in [
+        ("StellarNodes", NetworkBuilder::stellar_nodes(4).build()),
+        ("StatefulSets", Layout::ThreeStatefulSets.world()),
+    ] {
+        world.name_case(case);
+        world.operator.faults.budget_writes_fail = true;
         world.operator.racing_eviction = Some(world.pod(2));
+
         world.set_version(Good(1));
-        world.run(40);
-        assert_eq!((world.operator.slots.len(), world.restarts()), (1, 0));
-        world.operator.faults.budgets_fail = false;
-        assert!(world.run_until(|world| {
-            world
-                .processes
-                .values()
-                .any(|pod| pod.votes() && pod.program.version == Good(1))
-        }));
-        assert!(!world.evict(&world.pod(1)), "the new pod has not voted for --min-ready");
-        world.assert_finishes();
-        assert!(world.evict(&world.pod(1)));
+        world.run_seconds(40);
+        assert_eq!(world.operator.slots.len(), 1, "{case}");
+        world.assert_restart_count(0);
+
+        world.operator.faults.budget_writes_fail = false;
+        world.wait_until(|world| {
+            let mut pods = world.processes.values();
+            pods.any(|pod| pod.votes() && pod.program.version == Good(1))
+        });
+        // The budget stays closed until the new pod has voted for `--min-ready`.
+        world.assert_eviction_refused(1);
+
+        world.assert_rollout_finishes();
+        world.assert_eviction_succeeds(1);
     }
 }
 
 #[test]
-fn several_evictions_pass_only_where_any_such_pods_can_be_spared() {
-    for (count, evictions) in [(4, 1), (7, 2)] {
-        let mut world = World::new(&[], count, 0, |_| {});
+fn budget_allows_two_evictions_only_if_network_can_spare_two() {
+    for (validators, expected_evictions) in [(4, 1), (7, 2)] {
+        let mut world = NetworkBuilder::stellar_nodes(validators).build();
         world.operator.options.max_unavailable = 2;
         world.settle();
-        assert_eq!(world.pods().iter().filter(|pod| world.evict(pod)).count(), evictions);
+
+        let evictions = world.pods().iter().filter(|pod| world.try_evict(pod)).count();
+
+        assert_eq!(evictions, expected_evictions, "{validators} validators");
     }
 }
 
 #[test]
-fn labelled_pods_go_one_at_a_time_with_any_number_of_slots_and_wait_for_one_without_a_sidecar() {
-    let mut world = World::new(&[7], 0, 0, |_| {});
+fn user_managed_pods_restart_one_at_a_time_even_with_two_slots() {
+    let mut world = NetworkBuilder::stateful_set_with_pods(7).build();
     world.operator.options.max_unavailable = 2;
-    world.set_version(Good(1));
-    world.assert_finishes();
-    assert_eq!((world.tally.max_down, world.tally.max_slots), (1, 1));
 
+    world.set_version(Good(1));
+
+    world.assert_rollout_finishes();
+    assert_eq!(world.tally.max_voters_down, 1);
+    assert_eq!(world.tally.max_slots, 1);
+}
+
+#[test]
+fn user_managed_restart_waits_for_missing_pod_that_had_no_sidecar() {
     let mut world = Layout::Unlabelled.world();
     world.apply_event(Event::LoseLastMachine);
-    world.apply_event(Event::AddLabel);
-    world.held_by("labelled pods");
-    assert_eq!(world.restarts(), 0);
+
+    world.apply_event(Event::AddJoinLabel);
+
+    world.assert_held_by("labelled pods");
+    world.assert_restart_count(0);
 }
 
 #[test]
-fn a_person_confirms_each_pod_that_gets_the_label_together_with_another_change() {
-    let unlabelled = World::new(&[7], 0, 0, |values| values.joins = false);
+fn each_pod_needs_approval_when_join_label_comes_with_another_change() {
+    let unlabelled = NetworkBuilder::stateful_set_with_pods(7).build_with(|manifest| manifest.has_join_label = false);
+
     for version in [Watcher(0), OtherKey, Good(1)] {
         let mut world = unlabelled.clone();
-        world.upgrade_all(|values| (values.joins, values.version) = (true, version));
+        world.name_case(&format!("{version:?}"));
+
+        add_join_label_with_version(&mut world, version);
         world.settle();
-        assert_eq!(
-            (world.count(version), world.operator.notices()[0].reason),
-            (1, "IdentityChanged"),
-            "{}",
-            world.describe()
-        );
+        world.assert_pods_running(version, 1);
+        let notice = world.operator.notices().remove(0);
+        assert_eq!(notice.reason, "IdentityChanged", "{}", world.describe());
+
+        // A revert needs no approval.
         let mut reverted = world.clone();
-        reverted.upgrade_all(|values| (values.joins, values.version) = (false, Good(0)));
-        reverted.assert_finishes();
-        let message = world.operator.notices().remove(0).message;
-        assert!(world.run_command_in(&message));
+        remove_join_label_with_version(&mut reverted, Good(0));
+        reverted.assert_rollout_finishes();
+
+        // An approval lets exactly one more pod change.
+        world.run_suggested_command(&notice.message);
         world.settle();
-        assert_eq!(world.count(version), 2, "{}", world.describe());
+        world.assert_pods_running(version, 2);
     }
 }
 
 #[test]
-fn a_halted_group_gets_no_restart_for_a_new_member() {
-    let mut world = four_nodes();
-    world.consensus.hung = Some(Good(0));
+fn restart_for_new_member_is_held_while_group_is_halted() {
+    let mut world = NetworkBuilder::stellar_nodes(4).build();
+    world.consensus.hung_version = Some(Good(0));
+
     world.apply_event(Event::AddValidator);
-    assert!(world.is_ever_held_by("another voter"));
+
+    world.wait_until(|world| {
+        let mut holds = world.operator.plan.rollout.holds.values();
+        holds.any(|hold| hold.check == "another voter")
+    });
 }
 
 #[test]
-fn a_record_from_before_a_rollback_hides_no_failed_change() {
-    let mut world = World::new(&[], 7, 0, |_| {});
-    let (lease, before) = world.api.leases.all.clone().pop_first().unwrap();
-    let record = before["metadata"]["annotations"][labels::ROLLOUT]
-        .as_str()
-        .unwrap_or("{}");
-    world.set_version(Mute);
-    world.held_by("stalled slot");
-    world.api.leases.patch(
-        &lease,
-        &json!({ "metadata": { "annotations": { labels::ROLLOUT: record } } }),
-    );
-    world.apply_event(Event::Delete);
-    world.held_by("failed change");
-    assert_eq!(world.count(Mute), 0);
+fn outdated_rollout_record_does_not_hide_failed_change() {
+    let mut world = NetworkBuilder::stellar_nodes(7).build();
+    let (lease_id, old_lease) = world.api.leases.all.clone().pop_first().unwrap();
+    let old_record = old_lease["metadata"]["annotations"][labels::ROLLOUT].as_str();
+    world.set_version(NeverVotes);
+    world.assert_held_by("stalled slot");
+
+    // After a rollback, an older operator would have left the record as it was before the rollout.
+    overwrite_rollout_record(&mut world, &lease_id, old_record.unwrap_or("{}"));
+    world.apply_event(Event::DeleteFirst);
+
+    world.assert_held_by("failed change");
+    world.assert_pods_running(NeverVotes, 0);
 }
 
 #[test]
-fn a_damaged_record_holds_all_restarts() {
-    let mut world = four_nodes();
-    let lease = world.api.leases.all.keys().next().unwrap().clone();
-    world.api.leases.patch(
-        &lease,
-        &json!({ "metadata": { "annotations": { labels::ROLLOUT: "{" } } }),
-    );
+fn corrupt_rollout_record_blocks_restarts_until_lease_is_deleted() {
+    let mut world = NetworkBuilder::stellar_nodes(4).build();
+    let lease_id = world.api.leases.all.keys().next().unwrap().clone();
+    overwrite_rollout_record(&mut world, &lease_id, "{");
+
     world.set_version(Good(1));
     world.settle();
-    assert_eq!(world.restarts(), 0);
-    world.api.leases.remove(&lease);
-    world.assert_finishes();
+    world.assert_restart_count(0);
+
+    world.api.leases.remove(&lease_id);
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn the_manual_lists_the_checks_in_their_order() {
+fn architecture_page_lists_gate_checks_in_order() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/architecture.md")).unwrap();
-    let rows = page
-        .split_once("## The gate")
-        .unwrap()
-        .1
-        .lines()
-        .skip_while(|line| !line.starts_with('|'));
-    let names: Vec<&str> = rows
-        .skip(2)
+    let (_, section) = page.split_once("## The gate").unwrap();
+    let table = section.lines().skip_while(|line| !line.starts_with('|'));
+
+    let header_rows = 2;
+    let first_column: Vec<&str> = table
+        .skip(header_rows)
         .map_while(|row| row.split('|').nth(1))
         .map(str::trim)
         .collect();
-    assert_eq!(names, CHECKS.map(|check| check.name));
+
+    assert_eq!(first_column, CHECKS.map(|check| check.name));
 }
 
 #[test]
-fn a_revert_reaches_each_validator_of_a_network_that_a_late_failure_has_halted() {
-    let mut world = Layout::Three.world();
+fn revert_repairs_network_halted_by_late_failure() {
+    let mut world = Layout::ThreeNodes.world();
     world.set_version(FailsLate);
     world.settle();
-    assert_eq!((world.count(FailsLate), world.voting()), (2, 0), "{}", world.describe());
-    world.set_version(Good(0));
-    world.assert_finishes();
-}
+    world.assert_pods_running(FailsLate, 2);
+    world.assert_voter_count(0);
 
-/// Four releases get the label together with this version. The first new pod waits for a person to confirm its key.
-fn labelled_with(version: Version) -> World {
-    let mut world = Layout::Unlabelled.world();
-    world.upgrade_all(|values| (values.version, values.joins) = (version, true));
-    world.settle();
-    assert_eq!(world.count(version), 1);
-    world
+    world.set_version(Good(0));
+
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn a_pod_with_an_unconfirmed_key_stays_while_the_others_need_it() {
+fn pod_with_unconfirmed_key_is_not_restarted_while_others_need_it() {
     for (event, check) in [
         (Event::LoseLastMachine, "labelled pods"),
         (Event::StopLast, "witnesses"),
     ] {
-        let mut world = labelled_with(Good(1));
+        let mut world = network_with_unconfirmed_key(Good(1));
+        world.name_case(&format!("{event:?}"));
         world.apply_event(event);
         world.settle();
+
         world.set_version(Good(2));
-        world.held_by(check);
-        assert_eq!(world.restarts(), 1, "{event:?}");
-        world.repair(KeySet::default());
-        super::search::finish(&mut world);
-        assert_eq!(world.count(Good(2)), 4, "{event:?}");
+        world.assert_held_by(check);
+        world.assert_restart_count(1);
+
+        world.repair_all();
+        finish_with_suggested_commands(&mut world);
+        world.assert_pods_running(Good(2), 4);
     }
 }
 
 #[test]
-fn a_stateful_set_that_is_made_again_confirms_no_key() {
-    for events in [&[Event::Recreate][..], &[Event::Delete, Event::BringBack]] {
-        let mut world = labelled_with(OtherKey);
+fn recreating_stateful_set_does_not_confirm_changed_key() {
+    for events in [
+        &[Event::RecreateStatefulSet][..],
+        &[Event::DeleteFirst, Event::BringBack],
+    ] {
+        let mut world = network_with_unconfirmed_key(OtherKey);
+        world.name_case(&format!("{events:?}"));
+
         for event in events {
             world.apply_event(*event);
             world.settle();
         }
-        world.held_by("failed change");
-        assert_eq!(world.count(OtherKey), 1, "{events:?}");
+
+        world.assert_held_by("failed change");
+        world.assert_pods_running(OtherKey, 1);
     }
 }
 
 #[test]
-fn a_restart_for_peers_yields_to_the_revert_that_it_needs() {
-    let mut world = Layout::Three.world();
+fn revert_ends_halt_although_restart_for_peers_is_pending() {
+    let mut world = Layout::ThreeNodes.world();
     world.set_version(Good(1));
-    world.run_until(|world| world.restarts() > 0);
-    for event in [Event::Upgrade(Mute), Event::Stop, Event::BringBack] {
-        world.run(15);
+    world.run_until(|world| world.restart_count() > 0);
+    // Suspending and resuming a validator changes the peers of the others.
+    for event in [Event::Upgrade(NeverVotes), Event::StopFirst, Event::BringBack] {
+        world.run_seconds(15);
         world.apply_event(event);
     }
     world.settle();
-    assert_eq!((world.count(Mute), world.voting()), (1, 0), "{}", world.describe());
+    world.assert_pods_running(NeverVotes, 1);
+    world.assert_voter_count(0);
+
     world.set_version(Good(0));
-    world.assert_finishes();
+
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn a_stellar_node_stays_for_labelled_pods_that_may_vote_unseen() {
+fn stellar_node_is_not_restarted_while_votes_of_user_managed_pods_are_unknown() {
+    // Manifest 0 is a StatefulSet of two pods, and manifests 1 and 2 are StellarNodes.
     let mut world = Layout::Mixed.world();
-    world.apply_event(Event::BlockSidecars);
-    world.apply_event(Event::LastHangs);
+    world.apply_events(&[Event::BlockSidecars, Event::LastStopsVoting]);
     world.settle();
-    world.upgrade(1, |values| values.version = Good(1));
-    world.held_by("quorum sets");
-    assert_eq!(world.restarts(), 0);
-    world.repair(KeySet::default());
-    world.assert_finishes();
+
+    world.edit_manifest(1, |manifest| manifest.version = Good(1));
+    world.assert_held_by("quorum sets");
+    world.assert_restart_count(0);
+
+    world.repair_all();
+    world.assert_rollout_finishes();
 }

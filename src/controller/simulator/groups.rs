@@ -1,8 +1,7 @@
 //! Helpers for tests of peer lists, reconnection and slots, which simulate groups of StellarNodes.
 //!
 //! These tests use the operator's default timeouts and half-second steps. A validator is identified by its index in
-//! [`World::releases`], which holds the values of each manifest that the user has applied, in order of creation. As in
-//! Helm, to *upgrade* is to edit those values and apply them. A *set* is a StatefulSet.
+//! [`World::manifests`], which is in order of creation. A *set* is a StatefulSet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use serde_json::json;
 use super::api::Api;
 use super::consensus::KeySet;
 use super::kubelet::{Crash, Program};
-use super::user::{Kind, Quorum, Values};
+use super::user::{Kind, Manifest, Quorum};
 use super::world::{Millis, Timing, Version, World};
 use crate::controller::model::options::{Options, QuorumGuard, RestartMode};
 use crate::controller::model::snapshot::Snapshot;
@@ -22,15 +21,10 @@ use crate::peers::{NodeId, PeerList};
 /// The namespaces used by [`in_two_namespaces`].
 pub(super) const NAMESPACES: [&str; 2] = ["stellar", "stellar-b"];
 
-/// Converts minutes to the seconds that [`World::run`] takes.
-pub(super) fn minutes(count: i64) -> i64 {
-    60 * count
-}
-
 /// Returns options with the quorum guard off.
 ///
 /// With these options, the simulator ignores quorum sets: a validator votes if it reaches a majority of its group.
-pub(super) fn options(restart: RestartMode) -> Options {
+pub(super) fn majority_options(restart: RestartMode) -> Options {
     Options {
         restart,
         quorum_guard: QuorumGuard::Off,
@@ -39,21 +33,29 @@ pub(super) fn options(restart: RestartMode) -> Options {
 }
 
 /// Builds a network of `count` validators, and runs it until it is idle.
-pub(super) fn network_of(count: usize, restart: RestartMode) -> World {
-    let mut world = World::with_options(options(restart));
+pub(super) fn idle_network(count: usize, restart: RestartMode) -> World {
+    let mut world = World::with_options(majority_options(restart));
     for _ in 0..count {
-        world.join(|_| {});
+        world.add_validator();
     }
-    world.run(minutes(12));
+    world.run_minutes(12);
     world
 }
 
+/// Returns an empty cluster whose operator allows groups to span namespaces.
+pub(super) fn cross_namespace_cluster() -> World {
+    World::with_options(Options {
+        cross_namespace_groups: true,
+        ..majority_options(RestartMode::Changed)
+    })
+}
+
 /// Alternates validators between two namespaces, which form one group.
-pub(super) fn in_two_namespaces(values: &mut Values) {
+pub(super) fn in_two_namespaces(manifest: &mut Manifest) {
     // `seed` is the number of the validator's key, which is eight times the validator's index.
-    let index = usize::from(values.seed / 8);
-    NAMESPACES[index % 2].clone_into(&mut values.id.namespace);
-    values.peer_group = &NAMESPACES;
+    let index = usize::from(manifest.seed / 8);
+    NAMESPACES[index % 2].clone_into(&mut manifest.id.namespace);
+    manifest.peer_group = &NAMESPACES;
 }
 
 impl World {
@@ -73,27 +75,31 @@ impl World {
         world
     }
 
-    /// Creates another StellarNode, applying `edit` to its default values.
-    pub(super) fn join(&mut self, edit: impl Fn(&mut Values)) {
-        let index = self.releases.len();
+    pub(super) fn add_validator(&mut self) {
+        self.add_validator_with(|_| {});
+    }
+
+    /// Creates another StellarNode, applying `edit` to its default manifest.
+    pub(super) fn add_validator_with(&mut self, edit: impl Fn(&mut Manifest)) {
+        let index = self.manifests.len();
         // By default, the validator trusts a single validator outside the cluster.
         let threshold_percent = 100;
-        self.releases.push(Values {
+        self.manifests.push(Manifest {
             quorum: Quorum::Written(KeySet::outside(1), threshold_percent),
-            ..Values::new(Kind::StellarNode, index)
+            ..Manifest::new(Kind::StellarNode, index)
         });
-        self.upgrade(index, edit);
+        self.edit_manifest(index, edit);
     }
 
     /// Sets the version of the first `count` validators.
-    pub(super) fn upgrade_first(&mut self, count: usize, version: Version) {
+    pub(super) fn set_version_of_first(&mut self, count: usize, version: Version) {
         for index in 0..count {
-            self.upgrade(index, |values| values.version = version);
+            self.edit_manifest(index, |manifest| manifest.version = version);
         }
     }
 
     pub(super) fn suspend(&mut self, index: usize) {
-        self.upgrade(index, |values| values.replicas = 0);
+        self.edit_manifest(index, |manifest| manifest.replicas = 0);
     }
 
     pub(super) fn kill_pod(&mut self, index: usize) {
@@ -101,14 +107,14 @@ impl World {
     }
 
     /// Deletes every pod at once.
-    pub(super) fn cut_the_power(&mut self) {
+    pub(super) fn cut_power(&mut self) {
         for pod in self.pods() {
             self.delete(&pod);
         }
     }
 
     /// Puts the validator's stellar-core container in a crash loop for `duration`, with `uptime` before each crash.
-    pub(super) fn crash(&mut self, index: usize, duration: Millis, uptime: Millis) {
+    pub(super) fn start_crash_loop(&mut self, index: usize, duration: Millis, uptime: Millis) {
         let from = self.now;
         self.host(index).crash = Some(Crash {
             from,
@@ -118,15 +124,15 @@ impl World {
     }
 
     pub(super) fn patch_set(&mut self, index: usize, patch: &serde_json::Value) {
-        self.api.sets.patch(&self.releases[index].id, patch);
+        self.api.sets.patch(&self.manifests[index].id, patch);
     }
 
     pub(super) fn delete_set(&mut self, index: usize) {
-        self.api.sets.remove(&self.releases[index].id);
+        self.api.sets.remove(&self.manifests[index].id);
     }
 
     /// Returns the stored peer lists that can be parsed.
-    pub(super) fn published(&self) -> BTreeMap<NodeId, PeerList> {
+    pub(super) fn peer_lists(&self) -> BTreeMap<NodeId, PeerList> {
         self.api
             .lists
             .all
@@ -140,17 +146,17 @@ impl World {
 
     /// Manually edits `peers.json` in the namespace's first peer list. Pods that start afterwards load the edited list.
     pub(super) fn edit_list(&mut self, namespace: &str, edit: impl FnOnce(&mut PeerList)) {
-        if let Some((id, mut list)) = self.published().into_iter().find(|(id, _)| id.namespace == namespace) {
+        if let Some((id, mut list)) = self.peer_lists().into_iter().find(|(id, _)| id.namespace == namespace) {
             edit(&mut list);
             self.api
                 .lists
                 .patch(&id, &json!({ "data": { labels::PEERS_JSON: list.to_json() } }));
-            self.lists.push((self.now, id, Arc::new(list)));
+            self.list_writes.push((self.now, id, Arc::new(list)));
         }
     }
 
     /// Overwrites the first peer list with invalid content.
-    pub(super) fn break_list(&mut self) {
+    pub(super) fn corrupt_list(&mut self) {
         if let Some(id) = self.api.lists.all.keys().next().cloned() {
             self.api.lists.patch(
                 &id,
@@ -160,7 +166,7 @@ impl World {
     }
 
     /// Runs half-second cycles in which the operator's clock is `ahead(cycle)` milliseconds fast.
-    pub(super) fn run_with_clock(&mut self, cycles: i64, ahead: impl Fn(i64) -> Millis) {
+    pub(super) fn run_cycles_with_clock_error(&mut self, cycles: i64, ahead: impl Fn(i64) -> Millis) {
         for cycle in 0..cycles {
             self.operator.skew = ahead(cycle);
             self.advance(500);
@@ -170,7 +176,7 @@ impl World {
     }
 
     /// Advances time and runs a cycle on the stale objects in `seen`, which is updated for the next call.
-    pub(super) fn cycle_late(&mut self, seen: &mut Api, millis: Millis) {
+    pub(super) fn cycle_with_stale_cache(&mut self, seen: &mut Api, millis: Millis) {
         self.advance(millis);
         let stale = std::mem::replace(seen, self.api.clone());
         self.cycle(&stale);
@@ -181,20 +187,23 @@ impl World {
     }
 
     /// Returns how often the operator has restarted each validator.
-    pub(super) fn restarts_of_each(&self) -> Vec<usize> {
-        let hosts = self.releases.iter().map(|values| self.hosts.get(&values.pod(0)));
+    pub(super) fn restarts_by_validator(&self) -> Vec<usize> {
+        let hosts = self.manifests.iter().map(|manifest| self.hosts.get(&manifest.pod(0)));
         hosts.map(|host| host.map_or(0, |host| host.restarts.len())).collect()
     }
 
     /// Returns the version in each StatefulSet's pod template.
-    pub(super) fn versions(&self) -> Vec<Version> {
-        let sets = self.releases.iter().filter_map(|values| self.api.sets.get(&values.id));
+    pub(super) fn template_versions(&self) -> Vec<Version> {
+        let sets = self
+            .manifests
+            .iter()
+            .filter_map(|manifest| self.api.sets.get(&manifest.id));
         sets.map(|set| Program::from_metadata(&set["spec"]["template"]["metadata"]).version)
             .collect()
     }
 
     /// Returns the status message of each restart that is waiting for a slot.
-    pub(super) fn waiting(&self) -> Vec<&String> {
+    pub(super) fn wait_messages(&self) -> Vec<&String> {
         self.operator
             .plan
             .slots

@@ -1,19 +1,18 @@
-//! Tests: a hung stellar-core is restarted, unless that could hide a bad version.
+//! Tests on a simulated cluster that a hung stellar-core is restarted, unless that could hide a bad version.
 
-use super::command::Command;
 use super::damage::StartFault;
 use super::events::{Event, Layout};
-use super::groups::minutes;
+use super::fixtures::NetworkBuilder;
 use super::world::Version::Good;
 use super::world::World;
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::recovery::hangs::CAUSE;
 
-/// Returns the message of the release's `Voting` condition, and asserts that it reports a hang.
+/// Returns the message of the validator's `Voting` condition, and asserts that it reports a hang.
 #[track_caller]
-fn hang_message(world: &World, release: usize) -> String {
-    let mut conditions = world.operator.plan.reports[&world.releases[release].id]
+fn hang_message(world: &World, index: usize) -> String {
+    let mut conditions = world.operator.plan.reports[&world.manifests[index].id]
         .conditions
         .iter();
     let voting = conditions
@@ -23,65 +22,80 @@ fn hang_message(world: &World, release: usize) -> String {
     voting.message.to_string()
 }
 
+/// Asserts that the network recovers, and that each validator has restarted as often as `restarts` says.
 #[track_caller]
-fn assert_heals(world: &mut World, restarts: &[usize]) {
-    world.settle();
-    assert!(world.is_done(), "{}", world.describe());
-    assert_eq!(world.restarts_of_each(), restarts, "{}", world.describe());
+fn assert_recovers_with_restarts(world: &mut World, restarts: &[usize]) {
+    world.assert_rollout_finishes();
+    assert_eq!(world.restarts_by_validator(), restarts, "{}", world.describe());
 }
 
 #[test]
-fn a_hung_validator_restarts_after_five_minutes_even_if_the_network_has_halted() {
+fn hung_validator_restarts_after_five_minutes_even_in_halted_network() {
     for (layout, remaining_voters, restarts) in [
-        (Layout::Generated, 3, &[0, 1, 0, 0][..]),
-        (Layout::Three, 0, &[0, 1, 0]),
+        (Layout::FourNodes, 3, &[0, 1, 0, 0][..]),
+        (Layout::ThreeNodes, 0, &[0, 1, 0]),
         (Layout::Organisation, 1, &[0, 1]),
     ] {
         let mut world = layout.world();
-        world.freeze(1);
-        world.run(295);
-        assert_eq!((world.voting(), world.restarts()), (remaining_voters, 0), "{layout:?}");
-        assert!(hang_message(&world, 1).contains("after five minutes"));
+        world.name_case(&format!("{layout:?}"));
 
-        world.run(30);
-        assert_eq!((world.restarts(), world.tally.max_slots), (1, 1), "{layout:?}");
-        assert_heals(&mut world, restarts);
+        world.hang_core(1);
+        world.run_seconds(295);
+        world.assert_voter_count(remaining_voters);
+        world.assert_restart_count(0);
+        assert!(hang_message(&world, 1).contains("after five minutes"), "{layout:?}");
+
+        world.run_seconds(30);
+        world.assert_restart_count(1);
+        assert_eq!(world.tally.max_slots, 1, "{layout:?}");
+        assert_recovers_with_restarts(&mut world, restarts);
     }
 }
 
 #[test]
 fn validators_that_all_hang_restart_one_at_a_time() {
-    let mut world = Layout::Three.world();
-    (0..3).for_each(|release| world.freeze(release));
+    let mut world = Layout::ThreeNodes.world();
 
-    assert_heals(&mut world, &[1, 1, 1]);
+    for index in 0..3 {
+        world.hang_core(index);
+    }
+
+    assert_recovers_with_restarts(&mut world, &[1, 1, 1]);
     assert_eq!(world.tally.max_slots, 1);
 }
 
 #[test]
-fn a_halt_an_unreachable_sidecar_and_a_user_managed_pod_cause_no_restart() {
-    let mut halted = Layout::Three.world();
+fn no_restart_for_plain_halt_unreported_hang_or_user_managed_hang() {
+    let mut halted = Layout::ThreeNodes.world();
     let mut unreachable = halted.clone();
-    halted.host(1).broken = true;
-    unreachable.consensus.is_port_blocked = true;
-    unreachable.freeze(1);
+    halted.host(1).cannot_vote = true;
+    unreachable.consensus.are_sidecars_unreachable = true;
+    unreachable.hang_core(1);
     let mut user_managed = Layout::Mixed.world();
-    user_managed.freeze(0);
+    user_managed.hang_core(0);
 
-    for mut world in [halted, unreachable, user_managed] {
-        world.run(minutes(20));
-        assert_eq!(world.restarts(), 0, "{}", world.describe());
-        assert!(world.operator.plan.recovery.hangs.is_empty());
+    for (case, mut world) in [
+        ("halt without a hang", halted),
+        ("hang with unreachable sidecar", unreachable),
+        ("hang in user-managed pod", user_managed),
+    ] {
+        world.name_case(case);
+
+        world.run_minutes(20);
+
+        world.assert_restart_count(0);
+        assert!(world.operator.plan.recovery.hangs.is_empty(), "{case}");
     }
 }
 
 #[test]
-fn a_new_leader_continues_the_backoff() {
-    let mut world = Layout::Generated.world();
+fn backoff_between_hang_restarts_survives_leader_change() {
+    let mut world = Layout::FourNodes.world();
+
     for count in 1..=3 {
-        world.freeze(0);
-        world.lose_leader(15);
-        assert_heals(&mut world, &[count, 0, 0, 0]);
+        world.hang_core(0);
+        world.lose_leader_for_seconds(15);
+        assert_recovers_with_restarts(&mut world, &[count, 0, 0, 0]);
     }
 
     let restarts = world.host(0).restarts.windows(2);
@@ -90,66 +104,73 @@ fn a_new_leader_continues_the_backoff() {
 }
 
 #[test]
-fn the_printed_command_ends_a_hang_that_the_operator_may_not_end() {
+fn suggested_command_ends_hang_in_manual_and_never_modes() {
     for (mode, restarts) in [(RestartMode::Manual, [0, 1, 0]), (RestartMode::Never, [0, 0, 0])] {
-        let mut world = Layout::Three.world();
+        let mut world = Layout::ThreeNodes.world();
+        world.name_case(&format!("{mode:?}"));
         world.operator.options.restart = mode;
-        world.freeze(1);
-        world.run(minutes(20));
-        assert_eq!((world.voting(), world.restarts()), (0, 0));
+        world.hang_core(1);
+        world.run_minutes(20);
+        world.assert_voter_count(0);
+        world.assert_restart_count(0);
 
-        world.run_command(&Command::find_in(&hang_message(&world, 1)).unwrap());
-        assert_heals(&mut world, &restarts);
+        let message = hang_message(&world, 1);
+        world.run_suggested_command(&message);
+
+        assert_recovers_with_restarts(&mut world, &restarts);
     }
 }
 
 #[test]
-fn a_version_that_hangs_reaches_no_second_validator_and_can_be_reverted() {
-    for layout in [Layout::Generated, Layout::Three] {
+fn new_version_that_hangs_reaches_one_validator_and_can_be_reverted() {
+    for layout in [Layout::FourNodes, Layout::ThreeNodes] {
         for hangs_in_its_slot in [true, false] {
             let mut world = layout.world();
+            world.name_case(&format!("{layout:?}, hangs in its slot: {hangs_in_its_slot}"));
             let first = world.pod(0);
             world.set_version(Good(1));
-            assert!(world.run_until(|world| world.count(Good(1)) == 1 && world.processes[&first].votes()));
+            world.wait_until(|world| world.pods_running(Good(1)) == 1 && world.processes[&first].votes());
+            // Pause the rollout, so that no second validator restarts before the hang.
             world.paused_namespaces.insert("stellar".to_owned());
             if !hangs_in_its_slot {
-                assert!(world.run_until(|world| world.operator.slots.is_empty()));
+                world.wait_until(|world| world.operator.slots.is_empty());
             }
 
-            world.freeze(0);
-            world.run(45);
+            world.hang_core(0);
+            world.run_seconds(45);
             world.paused_namespaces.clear();
-            world.run(minutes(30));
-            assert_eq!((world.count(Good(1)), world.restarts()), (1, 1), "{}", world.describe());
-            assert!(hang_message(&world, 0).contains("revert"));
+            world.run_minutes(30);
+            world.assert_pods_running(Good(1), 1);
+            world.assert_restart_count(1);
+            assert!(hang_message(&world, 0).contains("revert"), "{}", world.case);
 
             world.set_version(Good(0));
-            let validators = world.releases.len();
-            assert_heals(&mut world, &[2, 0, 0, 0][..validators]);
+            let validators = world.manifests.len();
+            assert_recovers_with_restarts(&mut world, &[2, 0, 0, 0][..validators]);
         }
     }
 }
 
 #[test]
-fn a_validator_that_hangs_in_its_slot_for_peers_reuses_that_slot() {
-    let mut world = World::new(&[], 4, 0, |_| {});
-    let quorum = world.releases[0].quorum;
-    world.join(|values| values.quorum = quorum);
+fn validator_that_hangs_during_its_restart_for_peers_restarts_again() {
+    let mut world = NetworkBuilder::stellar_nodes(4).build();
+    let quorum = world.manifests[0].quorum;
+    world.add_validator_with(|manifest| manifest.quorum = quorum);
     let first = world.pod(0);
     let old_uid = world.processes[&first].uid.clone();
-    assert!(world.run_until(|world| {
-        world
-            .processes
-            .get(&first)
-            .is_some_and(|pod| pod.uid != old_uid && pod.votes())
-    }));
+    // Validator 0 restarts for the new member, and still holds its slot when it first votes.
+    world.wait_until(|world| {
+        let pod = world.processes.get(&first);
+        pod.is_some_and(|pod| pod.uid != old_uid && pod.votes())
+    });
 
-    world.freeze(0);
-    assert_heals(&mut world, &[2, 1, 1, 1, 0]);
+    world.hang_core(0);
+
+    assert_recovers_with_restarts(&mut world, &[2, 1, 1, 1, 0]);
 }
 
 #[test]
-fn hung_validator_restarts_with_its_old_template_beside_a_holder_that_cannot_start() {
+fn hung_validator_restarts_with_old_template_while_slot_holder_cannot_start() {
     for damage in [
         Event::Block(StartFault::MissingConfig),
         Event::Block(StartFault::Unschedulable),
@@ -157,17 +178,17 @@ fn hung_validator_restarts_with_its_old_template_beside_a_holder_that_cannot_sta
         Event::StuckTerminating,
         Event::LoseLastMachine,
     ] {
-        let mut world = Layout::Generated.world();
+        let mut world = Layout::FourNodes.world();
         world.operator.options.rollout_deadline = Options::default().rollout_deadline;
         world.apply_event(damage);
-        world.run(15);
+        world.run_seconds(15);
         world.set_version(Good(1));
-        world.run(30);
+        world.run_seconds(30);
 
-        world.freeze(1);
-        world.run(minutes(6));
+        world.hang_core(1);
+        world.run_minutes(6);
 
-        assert_eq!(world.voting(), 3, "{damage:?}\n{}", world.describe());
-        assert_eq!(world.versions()[1], Good(0), "{damage:?}");
+        assert_eq!(world.voter_count(), 3, "{damage:?}\n{}", world.describe());
+        assert_eq!(world.template_versions()[1], Good(0), "{damage:?}");
     }
 }

@@ -16,9 +16,9 @@ impl Process {
 }
 
 impl World {
-    /// Makes the stellar-core in the release's first pod hang.
-    pub(super) fn freeze(&mut self, release: usize) {
-        let pod = self.pod(release);
+    /// Makes the stellar-core in the manifest's first pod hang.
+    pub(super) fn hang_core(&mut self, index: usize) {
+        let pod = self.pod(index);
         let process = self.processes.get_mut(&pod).unwrap();
         process.hung_since = Some(self.now);
         self.tally.hung_pods.insert(process.uid.clone());
@@ -28,7 +28,9 @@ impl World {
     fn reported_hangs(&self) -> impl Iterator<Item = (&String, u64)> {
         self.processes
             .values()
-            .filter(|process| process.has_sidecar && !process.has_old_sidecar && !self.consensus.is_port_blocked)
+            .filter(|process| {
+                process.has_sidecar && !process.has_old_sidecar && !self.consensus.are_sidecars_unreachable
+            })
             .filter_map(|process| Some((&process.uid, (self.now - process.hung_since?).unsigned_abs() / 1000)))
     }
 

@@ -24,7 +24,7 @@ const TERMINATION_DELAY: Millis = 300;
 #[derive(Clone, Default)]
 pub(super) struct Controllers {
     /// Whether a rolling update skips an outdated pod that is not Ready, as it does from Kubernetes 1.37.
-    pub(super) keeps_unready: bool,
+    pub(super) keeps_unready_pods: bool,
     /// The IP addresses of terminated pods, or `None` if addresses are never reused.
     pub(super) free_addresses: Option<Vec<String>>,
     /// For each revision, a StatefulSet with that revision's template.
@@ -182,7 +182,7 @@ impl World {
             let is_updated = pod.label(labels::REVISION) == Some(revision);
             updated += usize::from(is_updated);
 
-            let may_replace = is_rolling_update && (is_ready(pod) || !self.controllers.keeps_unready);
+            let may_replace = is_rolling_update && (is_ready(pod) || !self.controllers.keeps_unready_pods);
             if self.processes[name].ordinal >= replicas(set) {
                 self.delete(name);
             } else if !is_updated && may_replace {
@@ -261,7 +261,7 @@ impl World {
     }
 
     /// Evicts a pod if its PodDisruptionBudget allows it. Returns `true` on success.
-    pub(super) fn evict(&mut self, name: &NodeId) -> bool {
+    pub(super) fn try_evict(&mut self, name: &NodeId) -> bool {
         let Some(pod) = self.api.pods.get(name) else {
             return false;
         };

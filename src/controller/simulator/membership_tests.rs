@@ -1,45 +1,50 @@
-//! Tests: validators join and leave, alone or together with another change.
+//! Tests simulated networks whose generated quorum set changes as validators join and leave.
+//!
+//! Every network starts with the version `Good(0)`. The event `DeleteLastAndUpgrade` deletes the last validator, and
+//! gives the others `Good(3)` and an edited config in the same commit. "witnesses" is the gate check that asks the
+//! quorum observers.
 
 use super::events::{Event, Layout};
-use super::user::Quorum;
+use super::fixtures::{NetworkBuilder, SYNC_TIMEOUT};
 use super::world::Version::*;
 use super::world::World;
 
-pub(super) fn generated(count: u8) -> World {
-    World::new(&[], count, 0, |values| values.quorum = Quorum::Generated)
+fn network_with_generated_set(count: u8) -> World {
+    NetworkBuilder::stellar_nodes(count).generated_quorum().build()
 }
 
 #[test]
-fn a_join_restarts_each_validator_once() {
-    let mut world = generated(4);
+fn new_member_restarts_each_validator_once() {
+    let mut world = network_with_generated_set(4);
     world.timing.boot = 60_000;
 
     world.apply_event(Event::AddValidator);
 
-    world.assert_finishes();
-    assert_eq!(world.restarts_of_each(), [1; 5]);
+    world.assert_rollout_finishes();
+    assert_eq!(world.restarts_by_validator(), [1; 5]);
 }
 
 #[test]
-fn a_departure_and_a_return_each_restart_the_others_once() {
+fn suspending_and_resuming_member_each_restart_others_once() {
     for count in [3, 4, 5, 7] {
-        let mut world = generated(count);
+        let mut world = network_with_generated_set(count);
+        world.name_case(&format!("{count} validators"));
         let others = usize::from(count) - 1;
         world.timing.step = 1_000;
 
         world.apply_event(Event::StopLast);
-        world.assert_finishes();
+        world.assert_rollout_finishes();
         assert_eq!(
-            world.restarts_of_each()[..others],
+            world.restarts_by_validator()[..others],
             vec![1; others],
             "one of {count} is suspended"
         );
 
         world.forget_restarts();
         world.apply_event(Event::BringBack);
-        world.assert_finishes();
+        world.assert_rollout_finishes();
         assert_eq!(
-            world.restarts_of_each()[..others],
+            world.restarts_by_validator()[..others],
             vec![1; others],
             "one of {count} is resumed"
         );
@@ -47,127 +52,133 @@ fn a_departure_and_a_return_each_restart_the_others_once() {
 }
 
 #[test]
-fn a_set_shrinks_with_the_running_version_and_the_waiting_change_follows() {
-    for is_port_blocked in [false, true] {
-        let mut world = generated(5);
-        world.consensus.is_port_blocked = is_port_blocked;
+fn smaller_quorum_set_rolls_out_before_upgrade_from_same_commit() {
+    for are_sidecars_unreachable in [false, true] {
+        let mut world = network_with_generated_set(5);
+        world.name_case(&format!("sidecars unreachable: {are_sidecars_unreachable}"));
+        world.consensus.are_sidecars_unreachable = are_sidecars_unreachable;
 
         world.apply_event(Event::DeleteLastAndUpgrade);
 
-        assert!(
-            world.run_until(|world| world.count(Good(3)) > 0),
-            "{}",
-            world.describe()
-        );
-        for process in world
-            .processes
-            .values()
-            .filter(|process| process.program.version == Good(0))
-        {
-            assert_eq!(process.quorum_set.as_ref().unwrap().keys().count(), 4);
+        // When the first pod has the upgrade, all others must already have the quorum set of four.
+        world.wait_until(|world| world.pods_running(Good(3)) > 0);
+        for pod in world.processes.values().filter(|pod| pod.program.version == Good(0)) {
+            assert_eq!(pod.quorum_set.as_ref().unwrap().keys().count(), 4, "{}", world.case);
         }
-        world.assert_finishes();
-        assert_eq!(world.restarts_of_each(), [2, 2, 2, 2, 0]);
-        assert!(world.evict(&world.pod(0)));
+
+        world.assert_rollout_finishes();
+        assert_eq!(world.restarts_by_validator(), [2, 2, 2, 2, 0], "{}", world.case);
+        world.assert_eviction_succeeds(0);
     }
 }
 
 #[test]
-fn a_bad_version_that_comes_with_a_removal_reaches_one_validator_and_halts_nothing() {
-    let mut world = generated(5);
+fn bad_version_combined_with_removal_reaches_one_validator_without_halt() {
+    let mut world = network_with_generated_set(5);
 
     world.apply_event(Event::DeleteLastAndUpgrade);
     world.set_version(Crashing);
     world.settle();
-    assert_eq!((world.count(Crashing), world.voting()), (1, 3), "{}", world.describe());
+    world.assert_pods_running(Crashing, 1);
+    world.assert_voter_count(3);
 
     world.set_version(Good(0));
-    world.assert_finishes();
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn the_smaller_set_keeps_rolling_out_when_another_failure_halts_the_network() {
-    let mut world = generated(5);
+fn smaller_quorum_set_keeps_rolling_out_when_second_failure_halts_network() {
+    let mut world = network_with_generated_set(5);
     world.apply_event(Event::DeleteLastAndUpgrade);
-    assert!(world.run_until(|world| world.restarts() == 1));
+    world.wait_until(|world| world.restart_count() == 1);
 
     world.host(3).no_machine = true;
     world.kill_pod(3);
     world.settle();
 
-    assert_eq!((world.voting(), world.count(Good(3))), (3, 0), "{}", world.describe());
+    // The remaining three vote again with the smaller set, and the upgrade still waits.
+    world.assert_voter_count(3);
+    world.assert_pods_running(Good(3), 0);
 }
 
 #[test]
-fn a_change_waits_with_working_advice_if_the_smaller_set_could_spare_nobody() {
-    let mut world = generated(4);
-    world.apply_event(Event::Delete);
+fn upgrade_with_removal_from_four_waits_until_user_reverts_as_advised() {
+    let mut world = network_with_generated_set(4);
+    world.apply_event(Event::DeleteFirst);
     world.set_version(Good(1));
 
-    let message = world.held_by("witnesses");
+    let message = world.assert_held_by("witnesses");
     assert!(message.contains("revert any pending change"), "{message}");
-    assert_eq!(world.restarts_of_each(), [0, 1, 1, 1]);
+    assert_eq!(world.restarts_by_validator(), [0, 1, 1, 1]);
 
     world.set_version(Good(0));
-    world.assert_finishes();
+    world.assert_rollout_finishes();
     world.set_version(Good(1));
-    world.assert_finishes();
+    world.assert_rollout_finishes();
 }
 
 #[test]
-fn a_held_version_stays_out_of_a_slow_restart_for_peers() {
+fn held_version_is_not_applied_during_slow_restart_for_peers() {
     for count in [4, 5] {
-        let mut world = generated(count);
-        world.timing.sync_timeout = 33_000;
+        let mut world = network_with_generated_set(count);
+        world.name_case(&format!("{count} validators"));
+        world.timing.sync_timeout = SYNC_TIMEOUT;
         world.timing.boot = 90_000;
 
         world.apply_event(Event::DeleteLastAndUpgrade);
         world.set_version(Crashing);
-        world.run(900);
+        world.run_seconds(900);
 
-        assert_eq!(world.voting(), 3, "{}", world.describe());
+        world.assert_voter_count(3);
     }
 }
 
 #[test]
-fn a_held_version_can_be_forced_on_a_pod_that_does_not_return_and_a_later_fix_passes() {
-    let mut world = Layout::Generated.world();
+fn held_change_reaches_missing_pod_only_by_override_or_new_spec() {
+    let mut world = Layout::FourNodes.world();
+    // Validator 0 restarts for the smaller quorum set, and its new pod cannot be scheduled.
     world.apply_event(Event::Cordon);
     world.apply_event(Event::DeleteLastAndUpgrade);
-    world.held_by("held change");
+    world.assert_held_by("held change");
+
+    // An unrelated annotation is no new spec.
     world.annotate(0, "example.org/chart-version", &serde_json::json!("2"));
-    let message = world.held_by("held change");
-    assert_eq!(world.versions(), [Good(0); 3]);
+    let message = world.assert_held_by("held change");
+    assert_eq!(world.template_versions(), [Good(0); 3]);
 
     let mut forced = world.clone();
-    assert!(forced.run_command_in(&message));
+    forced.run_suggested_command(&message);
     forced.settle();
-    assert_eq!(forced.versions(), [Good(3), Good(0), Good(0)]);
+    assert_eq!(forced.template_versions(), [Good(3), Good(0), Good(0)]);
 
     world.set_version(Good(4));
     world.settle();
-    assert_eq!(world.versions(), [Good(4), Good(0), Good(0)]);
+    assert_eq!(world.template_versions(), [Good(4), Good(0), Good(0)]);
 }
 
 #[test]
-fn a_config_edit_does_not_pass_as_a_new_quorum_set_on_pods_of_an_earlier_release() {
-    for mut world in [generated(4), World::new(&[], 4, 0, |_| {})] {
-        world.apply_event(Event::EarlierRelease);
+fn config_edit_is_not_mistaken_for_new_quorum_set_on_older_operators_pods() {
+    for (case, mut world) in [
+        ("generated set", network_with_generated_set(4)),
+        ("written sets", NetworkBuilder::stellar_nodes(4).build()),
+    ] {
+        world.name_case(case);
+        world.apply_event(Event::OlderOperatorState);
         world.settle();
 
         world.apply_event(Event::DeleteLastAndUpgrade);
 
-        world.held_by("witnesses");
-        assert_eq!(world.count(Good(3)), 0);
+        world.assert_held_by("witnesses");
+        world.assert_pods_running(Good(3), 0);
     }
 }
 
 #[test]
-fn replacement_of_a_validator_goes_ahead_of_a_change_in_the_same_commit() {
-    let mut world = Layout::Generated.world();
+fn replacing_validator_and_upgrading_in_one_commit_finishes() {
+    let mut world = Layout::FourNodes.world();
 
     world.apply_event(Event::ReplaceLastAndUpgrade);
 
-    world.assert_finishes();
-    assert!(world.evict(&world.pod(0)));
+    world.assert_rollout_finishes();
+    world.assert_eviction_succeeds(0);
 }

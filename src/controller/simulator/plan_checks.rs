@@ -30,10 +30,10 @@ pub(super) fn check(snapshot: &Snapshot, plan: &Plan, options: &Options) {
     }
 
     let groups = groups::form(snapshot, options);
-    no_member_is_dropped(snapshot, plan, &groups);
-    restarts_stay_within_max_unavailable(snapshot, plan, &groups, options);
-    only_own_objects_are_written(snapshot, plan);
-    lists_have_no_quorum_set(plan);
+    assert_no_member_dropped(snapshot, plan, &groups);
+    assert_within_max_unavailable(snapshot, plan, &groups, options);
+    assert_only_managed_objects_written(snapshot, plan);
+    assert_no_quorum_set_in_lists(plan);
 }
 
 /// R1, R6: the same state gives the same plan.
@@ -44,7 +44,7 @@ pub(super) fn check_determinism(world: &World) {
 }
 
 /// R5: a member's running pod stays in the peer list even while it is not Ready, and no list in use is removed.
-fn no_member_is_dropped(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>]) {
+fn assert_no_member_dropped(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>]) {
     for write in &plan.lists {
         let list = PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap();
         let group = groups.iter().find(|group| group.id == write.id).unwrap();
@@ -77,7 +77,7 @@ fn no_member_is_dropped(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>]) 
 }
 
 /// Returns the slots in which the plan restarts a validator, with their holders.
-fn taken_down<'a>(snapshot: &'a Snapshot, plan: &'a Plan) -> Vec<(&'a Slot, &'a Validator)> {
+fn planned_restarts<'a>(snapshot: &'a Snapshot, plan: &'a Plan) -> Vec<(&'a Slot, &'a Validator)> {
     let steps = plan.slots.values().flat_map(|slots| &slots.steps);
     let slots = steps.filter_map(|step| match step {
         Step::Restart(slot) | Step::ApplyTemplate(slot) => Some(slot),
@@ -96,8 +96,8 @@ fn taken_down<'a>(snapshot: &'a Snapshot, plan: &'a Plan) -> Vec<(&'a Slot, &'a 
 /// A validator counts as down if it holds a slot that is not overdue, or if it is a member that is not voting.
 ///
 /// Also checks that no paused validator restarts.
-fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>], options: &Options) {
-    for (slot, holder) in taken_down(snapshot, plan) {
+fn assert_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>], options: &Options) {
+    for (slot, holder) in planned_restarts(snapshot, plan) {
         let paused = holder.paused || snapshot.paused_namespaces.contains(&holder.id.namespace);
         assert!(!paused, "{} is paused and restarts", holder.id);
 
@@ -141,9 +141,9 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
 
 /// R3: when a voter restarts, fewer than `--max-unavailable` other established members are not voting.
 ///
-/// `restarts_stay_within_max_unavailable` judges the plan by the operator's snapshot, which may be stale. This function
+/// `assert_within_max_unavailable` judges the plan by the operator's snapshot, which may be stale. This function
 /// judges the restart by the API server's current state.
-pub(super) fn assert_that_the_others_vote(world: &World, slot: &Slot) {
+pub(super) fn assert_others_vote(world: &World, slot: &Slot) {
     let truth = world.snapshot();
     let groups = groups::form(&truth, &world.operator.options);
     let Some(holder) = truth.validators.iter().find(|holder| holder.uid == slot.uid) else {
@@ -191,7 +191,7 @@ fn has_managed_stateful_set(snapshot: &Snapshot, id: &NodeId) -> bool {
 }
 
 /// R7: the operator writes only the StatefulSets and ConfigMaps that it manages.
-fn only_own_objects_are_written(snapshot: &Snapshot, plan: &Plan) {
+fn assert_only_managed_objects_written(snapshot: &Snapshot, plan: &Plan) {
     for record in &plan.records {
         assert!(has_managed_stateful_set(snapshot, &record.node));
     }
@@ -212,7 +212,7 @@ fn only_own_objects_are_written(snapshot: &Snapshot, plan: &Plan) {
 }
 
 /// R8: a peer list never contains a quorum set.
-fn lists_have_no_quorum_set(plan: &Plan) {
+fn assert_no_quorum_set_in_lists(plan: &Plan) {
     for write in &plan.lists {
         for (key, content) in &write.data {
             assert!(LIST_KEYS.contains(&key.as_str()), "{key}");
@@ -227,14 +227,15 @@ fn is_idle(slots: &SlotPlan) -> bool {
 
 /// Asserts that the operator has nothing left to do, the peer lists are correct, and every pod is up to date.
 pub(super) fn assert_converged(world: &World) {
+    let case = &world.case;
     let snapshot = world.snapshot();
     let plan = make_plan(&world.observe(&world.api), &world.operator.options);
     assert!(
         plan.lists.is_empty() && plan.records.is_empty() && plan.removals.is_empty(),
-        "something is left to write: {plan:?}"
+        "{case}: writes are left: {plan:?}"
     );
     for slots in plan.slots.values() {
-        assert!(is_idle(slots), "slots are left: {slots:?}");
+        assert!(is_idle(slots), "{case}: slots are left: {slots:?}");
     }
     assert_eq!(world.operator.slots.len(), 0, "a slot never ends: {}", world.describe());
 
@@ -243,7 +244,7 @@ pub(super) fn assert_converged(world: &World) {
     }
 
     // Compare each manifest that the user applied with the `program` that its pod really runs.
-    for manifest in world.releases.iter().filter(|manifest| manifest.is_active()) {
+    for manifest in world.manifests.iter().filter(|manifest| manifest.is_active()) {
         let set = &world.api.sets.all[&manifest.id];
         let program = &world.processes[&manifest.pod(0)].program;
         let is_updated_manually = set["spec"]["updateStrategy"]["type"] == "OnDelete"
@@ -261,10 +262,11 @@ pub(super) fn assert_converged(world: &World) {
 /// Asserts that exactly the active validators are members, and that they know each other if the restart mode requires
 /// it.
 fn assert_group_converged(world: &World, group: &Group<'_>) {
+    let case = &world.case;
     let restart = world.operator.options.restart;
     if restart != RestartMode::Never {
         let links = &group.links;
-        assert!(links.is_connected(), "not connected: {links:?}");
+        assert!(links.is_connected(), "{case}: not connected: {links:?}");
     }
 
     let members: Vec<_> = group.members.iter().map(|member| &member.validator.id).collect();
@@ -276,15 +278,15 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
         .map(|validator| &validator.id)
         .collect();
     active.sort();
-    assert_eq!(members, active);
+    assert_eq!(members, active, "{case}");
     let listed: Vec<_> = group.list.members.iter().map(|record| &record.node).collect();
-    assert_eq!(listed, active);
+    assert_eq!(listed, active, "{case}");
 
     for member in &group.members {
         let validator = member.validator;
         let pod = validator.pod.as_ref().unwrap();
         let address = format!("{}:{}", pod.ip.as_deref().unwrap(), pod.port.unwrap());
-        assert_eq!(member.address, Some(address));
+        assert_eq!(member.address, Some(address), "{case}");
 
         let view = group.views.get(&validator.id);
         let workload = validator.workload.as_ref().unwrap();
@@ -293,12 +295,12 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
             continue;
         }
         if restart == RestartMode::Changed {
-            assert_eq!(loaded_view(validator), view, "{}", validator.id);
+            assert_eq!(loaded_view(validator), view, "{case}: {}", validator.id);
         }
 
         let report = &world.processes[&NodeId::new(&validator.id.namespace, &pod.name)].report;
         let Some(Report::Loaded { view: loaded, .. }) = report.as_deref().and_then(Report::parse) else {
-            panic!("{report:?}")
+            panic!("{case}: {report:?}")
         };
 
         // If a pod cannot report its view, the operator has to guess it (`assumed`), whereas the simulator knows the
@@ -313,7 +315,7 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
             && *assumed != View::empty()
             && Some(assumed) == view
         {
-            assert_eq!(loaded, *assumed, "{}", validator.id);
+            assert_eq!(loaded, *assumed, "{case}: {}", validator.id);
         }
     }
 }

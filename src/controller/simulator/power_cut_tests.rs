@@ -1,160 +1,195 @@
-//! Named situations in which pods are lost, and the restarts that follow.
+//! Tests how a simulated group reconnects after it loses pods, and how many restarts that takes.
+//!
+//! A power cut replaces all pods at once. Each new pod has a new address, but loads the old addresses of its peers.
 
-use super::groups::{minutes, network_of, options};
+use serde_json::json;
+
+use super::groups::{idle_network, majority_options};
 use super::plan_checks::assert_converged;
-use super::world::Version::{Good, Mute};
-use super::world::World;
+use super::world::Version::{Good, NeverVotes};
+use super::world::{Millis, World};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::peering::groups;
 use crate::controller::peering::links::Acquaintance;
 
+const HOUR: Millis = 3_600_000;
+const FOREVER: Millis = Millis::MAX;
+
+/// Returns the reasons of the validators' `PeersReady` conditions, without consecutive repeats.
+fn peers_ready_reasons(world: &World) -> Vec<&'static str> {
+    let reports = world.operator.plan.reports.values();
+    let mut reasons: Vec<_> = reports
+        .flat_map(|report| &report.conditions)
+        .filter(|finding| finding.condition() == ConditionType::PeersReady)
+        .map(|finding| finding.reason.as_str())
+        .collect();
+    reasons.dedup();
+    reasons
+}
+
 #[test]
-fn losing_all_six_pods_costs_at_most_three_restarts_with_slow_kubelets() {
-    let at_rest = network_of(6, RestartMode::Changed);
-    for late in [0, 3_000, 6_000, 30_000] {
-        let mut world = at_rest.clone();
-        let before = world.restarts();
-        world.timing.kubelet_lag = late;
-        world.cut_the_power();
-        world.run(25);
-        assert_eq!(
-            (world.voting(), world.restarts()),
-            (0, before),
-            "the members are not linked yet"
-        );
-        world.run(minutes(30));
-        let cost = world.restarts() - before;
-        assert!((1..=3).contains(&cost), "read {late} ms late: {cost} restarts");
-        assert_eq!(world.voting(), 6, "read {late} ms late");
+fn six_validators_reconnect_with_at_most_three_restarts() {
+    let idle = idle_network(6, RestartMode::Changed);
+
+    for kubelet_lag in [0, 3_000, 6_000, 30_000] {
+        let mut world = idle.clone();
+        world.name_case(&format!("kubelet lag of {kubelet_lag} ms"));
+        let restarts_before = world.restart_count();
+        world.timing.kubelet_lag = kubelet_lag;
+
+        world.cut_power();
+        world.run_seconds(25);
+        world.assert_voter_count(0);
+        world.assert_restart_count(restarts_before);
+
+        world.run_minutes(30);
+        let restarts = world.restart_count() - restarts_before;
+        assert!((1..=3).contains(&restarts), "{}: {restarts} restarts", world.case);
+        world.assert_voter_count(6);
         assert_converged(&world);
-        assert_eq!(world.tally.max_down, 1);
+        world.assert_restarted_one_at_a_time();
     }
 }
 
 #[test]
-fn a_power_cut_after_which_all_vote_causes_no_restart() {
-    let mut world = network_of(6, RestartMode::Changed);
-    let before = world.restarts();
+fn power_cut_causes_no_restart_when_reused_addresses_let_all_vote() {
+    let mut world = idle_network(6, RestartMode::Changed);
+    let restarts_before = world.restart_count();
     // Each pod gets the old address of another, so that every dialled address belongs to a member of the network.
     world.controllers.free_addresses = Some(vec![world.processes[&world.pod(5)].ip.clone()]);
-    // The pods load a list of the old addresses.
+    // With this lag, the pods load the list of old addresses.
     world.timing.kubelet_lag = 30_000;
-    world.cut_the_power();
-    world.run(10);
-    assert_eq!(world.voting(), 6);
+
+    world.cut_power();
+    world.run_seconds(10);
+    world.assert_voter_count(6);
+
+    // Judging only by the addresses that the pods loaded, the operator sees no link between them.
     let snapshot = world.snapshot();
     let groups = groups::form(&snapshot, &world.operator.options);
-    let acquaintance = Acquaintance::of(&groups[0]);
-    assert_eq!(
-        acquaintance.knows(0, 1),
-        Some(false),
-        "the loaded addresses do not connect them"
-    );
-    world.run(minutes(30));
-    assert_eq!((world.voting(), world.restarts()), (6, before));
+    let first_knows_second = Acquaintance::of(&groups[0]).knows(0, 1);
+    assert_eq!(first_knows_second, Some(false));
+
+    world.run_minutes(30);
+    world.assert_voter_count(6);
+    world.assert_restart_count(restarts_before);
     assert_converged(&world);
 }
 
 #[test]
-fn pods_returning_with_an_old_list_vote_by_their_peer_databases_without_a_restart() {
-    let mut world = network_of(4, RestartMode::Unlinked);
-    let before = world.restarts();
-    world.timing.kubelet_lag = 60 * 60_000;
+fn pod_with_outdated_list_reconnects_from_peer_database_without_restart() {
+    let mut world = idle_network(4, RestartMode::Unlinked);
+    let restarts_before = world.restart_count();
+    world.timing.kubelet_lag = HOUR;
+
     for index in 0..4 {
         world.kill_pod(index);
-        world.run(minutes(2));
-        assert_eq!(world.voting(), 4);
+        world.run_minutes(2);
+        assert_eq!(world.voter_count(), 4, "after replacing pod {index}");
     }
-    world.run(minutes(30));
-    assert_eq!((world.voting(), world.restarts()), (4, before));
+    world.run_minutes(30);
+
+    world.assert_voter_count(4);
+    world.assert_restart_count(restarts_before);
     assert_converged(&world);
 }
 
 #[test]
-fn only_the_unconnected_member_restarts_and_no_voting_one() {
-    let mut world = network_of(6, RestartMode::Unlinked);
-    let before = world.restarts_of_each();
+fn only_disconnected_member_restarts() {
+    let mut world = idle_network(6, RestartMode::Unlinked);
+    let mut expected_restarts = world.restarts_by_validator();
+    expected_restarts[5] += 1;
     // The validator reads an old list and has an empty peer database; the others know only its old address.
-    world.host(5).database.clear();
-    world.timing.kubelet_lag = 60 * 60_000;
+    world.host(5).peer_database.clear();
+    world.timing.kubelet_lag = HOUR;
     world.kill_pod(5);
-    world.run(20);
-    assert_eq!(world.voting(), 5);
+    world.run_seconds(20);
+    world.assert_voter_count(5);
+
     world.timing.kubelet_lag = 0;
-    world.run(minutes(20));
-    let mut expected = before;
-    expected[5] += 1;
-    assert_eq!((world.voting(), world.restarts_of_each()), (6, expected));
+    world.run_minutes(20);
+
+    world.assert_voter_count(6);
+    assert_eq!(world.restarts_by_validator(), expected_restarts);
     assert_converged(&world);
 }
 
 #[test]
-fn a_fresh_network_in_unlinked_mode_votes_after_one_restart() {
-    let mut world = World::with_options(options(RestartMode::Unlinked));
+fn new_network_in_unlinked_mode_votes_after_one_restart() {
+    let mut world = World::with_options(majority_options(RestartMode::Unlinked));
     for _ in 0..4 {
-        world.join(|_| {});
+        world.add_validator();
     }
-    world.run(25);
-    assert_eq!(world.voting(), 0, "no pod found a list");
-    world.run(minutes(10));
-    assert_eq!((world.voting(), world.restarts()), (4, 1));
+    world.run_seconds(25);
+    assert_eq!(world.voter_count(), 0, "the pods start before their peer list exists");
+
+    world.run_minutes(10);
+
+    world.assert_voter_count(4);
+    world.assert_restart_count(1);
     assert_converged(&world);
 }
 
 #[test]
-fn a_validator_that_waits_for_a_person_does_not_block_linking_the_others() {
-    let mut world = network_of(6, RestartMode::Changed);
-    let before = world.host(0).restarts.len();
-    world.patch_set(
-        0,
-        &serde_json::json!({ "spec": { "updateStrategy": { "type": "OnDelete" } } }),
-    );
-    world.cut_the_power();
-    world.run(minutes(30));
+fn group_reconnects_without_restarting_validator_with_on_delete_strategy() {
+    let mut world = idle_network(6, RestartMode::Changed);
+    let restarts_before = world.host(0).restarts.len();
+    world.patch_set(0, &json!({ "spec": { "updateStrategy": { "type": "OnDelete" } } }));
+
+    world.cut_power();
+    world.run_minutes(30);
+
     assert_converged(&world);
-    assert_eq!(world.host(0).restarts.len(), before);
-    assert_eq!(world.tally.max_down, 1);
+    assert_eq!(world.host(0).restarts.len(), restarts_before);
+    world.assert_restarted_one_at_a_time();
 }
 
 #[test]
 fn losing_one_or_two_of_six_pods_causes_no_restart() {
-    let at_rest = network_of(6, RestartMode::Changed);
-    for lost in [1, 2] {
-        let mut world = at_rest.clone();
-        let before = world.restarts();
-        for index in 0..lost {
+    let idle = idle_network(6, RestartMode::Changed);
+
+    for lost_pods in [1, 2] {
+        let mut world = idle.clone();
+        world.name_case(&format!("{lost_pods} lost pods"));
+
+        for index in 0..lost_pods {
             world.kill_pod(index);
         }
-        world.run(minutes(30));
-        assert_eq!(world.restarts(), before, "{lost} lost");
+        world.run_minutes(30);
+
+        world.assert_restart_count(idle.restart_count());
         assert_converged(&world);
     }
 }
 
 #[test]
-fn a_crashing_container_does_not_block_linking_the_others() {
-    let at_rest = network_of(6, RestartMode::Changed);
-    // Runs too short to become Ready, and Ready for a moment each time.
-    for runs in [300, 3_000] {
-        for crashing in [0, 5] {
-            let mut world = at_rest.clone();
-            let before = world.restarts();
-            world.cut_the_power();
-            world.crash(crashing, i64::MAX, runs);
-            world.run(minutes(10));
-            // The others are connected again. More links would restart a voting member while one is already down.
-            assert_eq!(world.voting(), 5, "validator {crashing}, {runs} ms");
-            assert!(world.restarts() - before <= 3, "{} restarts", world.restarts() - before);
-            if runs == 300 {
-                assert_eq!(
-                    (world.operator.slots.len(), world.tally.max_slots),
-                    (0, 1),
-                    "the crashing validator holds no slot"
-                );
+fn others_reconnect_while_one_validator_is_in_crash_loop() {
+    const TOO_SHORT_TO_BE_READY: Millis = 300;
+    const BRIEFLY_READY: Millis = 3_000;
+    let idle = idle_network(6, RestartMode::Changed);
+
+    for uptime in [TOO_SHORT_TO_BE_READY, BRIEFLY_READY] {
+        for index in [0, 5] {
+            let case = format!("validator {index} crashes after {uptime} ms");
+            let mut world = idle.clone();
+            world.name_case(&case);
+
+            world.cut_power();
+            world.start_crash_loop(index, FOREVER, uptime);
+            world.run_minutes(10);
+
+            world.assert_voter_count(5);
+            // Any further restart would stop a voter while another member is already down.
+            let restarts = world.restart_count() - idle.restart_count();
+            assert!(restarts <= 3, "{case}: {restarts} restarts");
+            if uptime == TOO_SHORT_TO_BE_READY {
+                assert_eq!(world.operator.slots.len(), 0, "{case}");
+                assert_eq!(world.tally.max_slots, 1, "{case}");
             }
-            world.host(crashing).crash = None;
-            world.run(minutes(20));
+
+            world.host(index).crash = None;
+            world.run_minutes(20);
             assert_converged(&world);
         }
     }
@@ -162,88 +197,94 @@ fn a_crashing_container_does_not_block_linking_the_others() {
 
 #[test]
 #[ignore = "many variants: make simulation"]
-fn a_slot_in_use_does_not_block_linking() {
-    let at_rest = network_of(6, RestartMode::Changed);
-    // The power cut happens before, during and after the slot.
+fn group_reconnects_after_power_cut_during_rollout() {
+    let idle = idle_network(6, RestartMode::Changed);
+
+    // The power cut happens before, during and after the first slot.
     for seconds in [0, 2, 4, 10, 40] {
-        for late in [0, 6_000] {
-            let mut world = at_rest.clone();
-            world.timing.kubelet_lag = late;
+        for kubelet_lag in [0, 6_000] {
+            let mut world = idle.clone();
+            world.name_case(&format!("cut after {seconds} s, kubelet lag of {kubelet_lag} ms"));
+            world.timing.kubelet_lag = kubelet_lag;
             world.set_version(Good(1));
-            world.run(seconds);
-            world.cut_the_power();
-            world.run(minutes(40));
-            assert_eq!(world.voting(), 6, "cut after {seconds} s, lists read {late} ms late");
+            world.run_seconds(seconds);
+
+            world.cut_power();
+            world.run_minutes(40);
+
+            world.assert_voter_count(6);
             assert_converged(&world);
-            assert_eq!(world.tally.max_slots, 1);
+            assert_eq!(world.tally.max_slots, 1, "{}", world.case);
         }
     }
 }
 
 #[test]
-fn a_slot_that_never_ends_does_not_block_linking() {
-    let at_rest = network_of(6, RestartMode::Changed);
-    // The holder never becomes ready, or it serves and never votes.
-    for comes_up in [false, true] {
-        let mut world = at_rest.clone();
-        world.upgrade(0, |values| values.version = Mute);
-        if !comes_up {
-            world.host(0).unready_until = i64::MAX;
+fn others_reconnect_while_broken_validator_holds_stalled_slot() {
+    let idle = idle_network(6, RestartMode::Changed);
+
+    for (case, opens_peer_port) in [("peer port stays closed", false), ("peer port opens", true)] {
+        let mut world = idle.clone();
+        world.name_case(case);
+        world.edit_manifest(0, |manifest| manifest.version = NeverVotes);
+        if !opens_peer_port {
+            world.host(0).unready_until = FOREVER;
         }
-        world.run(minutes(60));
-        assert_eq!((world.voting(), world.operator.slots.len()), (5, 1));
-        world.cut_the_power();
-        world.run(minutes(40));
-        assert_eq!(world.voting(), 5, "comes up: {comes_up}");
+        world.run_minutes(60);
+        world.assert_voter_count(5);
+        assert_eq!(world.operator.slots.len(), 1, "{case}");
+
+        world.cut_power();
+        world.run_minutes(40);
+        world.assert_voter_count(5);
+
         world.host(0).unready_until = 0;
-        world.upgrade(0, |values| values.version = Good(0));
-        world.run(minutes(40));
-        assert_eq!(world.voting(), 6, "comes up: {comes_up}");
+        world.edit_manifest(0, |manifest| manifest.version = Good(0));
+        world.run_minutes(40);
+        world.assert_voter_count(6);
         assert_converged(&world);
     }
 }
 
 #[test]
-fn a_member_that_may_not_restart_reports_that_its_group_is_not_connected() {
-    let mut world = network_of(6, RestartMode::Changed);
+fn status_reports_not_connected_after_power_cut_when_restarts_are_off() {
+    let mut world = idle_network(6, RestartMode::Changed);
     world.operator.options.restart = RestartMode::Never;
-    let reasons = |world: &World| {
-        let reports = world.operator.plan.reports.values();
-        let conditions = reports.flat_map(|report| &report.conditions);
-        let mut reasons: Vec<&'static str> = conditions
-            .filter(|finding| finding.condition() == ConditionType::PeersReady)
-            .map(|finding| finding.reason.as_str())
-            .collect();
-        reasons.dedup();
-        reasons
-    };
-    assert_eq!(reasons(&world), ["Loaded"]);
-    world.join(|_| {});
-    world.run(minutes(12));
-    assert_eq!(reasons(&world), ["Linked", "Loaded"]);
-    world.cut_the_power();
-    world.run(minutes(20));
-    assert_eq!(reasons(&world), ["NotConnected"]);
+    assert_eq!(peers_ready_reasons(&world), ["Loaded"]);
+
+    // Only the new member has loaded the current list, which is enough to link it with the others.
+    world.add_validator();
+    world.run_minutes(12);
+    assert_eq!(peers_ready_reasons(&world), ["Linked", "Loaded"]);
+
+    world.cut_power();
+    world.run_minutes(20);
+    assert_eq!(peers_ready_reasons(&world), ["NotConnected"]);
 }
 
 #[test]
 #[ignore = "many variants: make simulation"]
-fn members_are_linked_one_by_one_even_with_two_slots() {
-    for controller_late in [0, 500, 1_000, 3_000] {
-        for count in 4..=6 {
+fn new_network_with_two_slots_connects_without_restarting_any_member_twice() {
+    for controller_lag in [0, 500, 1_000, 3_000] {
+        for validators in 4..=6 {
             let mut world = World::with_options(Options {
                 max_unavailable: 2,
-                ..options(RestartMode::Unlinked)
+                ..majority_options(RestartMode::Unlinked)
             });
-            world.timing.controller_lag = controller_late;
-            // No pod finds a list at its start.
-            for _ in 0..count {
-                world.join(|_| {});
+            world.name_case(&format!(
+                "{validators} validators, controller lag of {controller_lag} ms"
+            ));
+            world.timing.controller_lag = controller_lag;
+
+            // The pods start before their peer list exists.
+            for _ in 0..validators {
+                world.add_validator();
             }
-            world.run(minutes(30));
+            world.run_minutes(30);
+
             assert_converged(&world);
-            let most = world.restarts_of_each().into_iter().max();
-            assert_eq!(most, Some(1), "{count}, seen {controller_late} ms late");
+            let max_restarts = world.restarts_by_validator().into_iter().max();
+            assert_eq!(max_restarts, Some(1), "{}", world.case);
         }
     }
 }

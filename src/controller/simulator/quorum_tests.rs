@@ -1,140 +1,158 @@
-//! Networks whose quorum sets are known: they decide which validators can be spared.
+//! Tests that written quorum sets decide which validators of a simulated network may restart.
+//!
+//! Every validator starts with the version `Good(0)`, and is identified by its index.
 
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
 use super::consensus::KeySet;
-use super::groups::minutes;
 use super::kubelet::Process;
 use super::plan_checks::assert_converged;
 use super::user::Quorum;
 use super::world::Version::Good;
-use super::world::{Millis, World, histories};
+use super::world::{Millis, World, seeded_cases};
 use crate::controller::model::options::Options;
 use crate::controller::rollout::gate::Rule;
 
-/// A network of `count` validators at rest, each of which trusts the first `trusted` ones.
-fn network(count: usize, trusted: usize, percent: usize) -> World {
+/// Returns an idle network in which every validator has the quorum set `quorum`.
+fn network_with_quorum(validators: usize, quorum: Quorum) -> World {
     let mut world = World::with_options(Options::default());
-    let trusted: KeySet = (0..trusted).map(KeySet::first_of_release).collect();
-    (0..count).for_each(|_| world.join(|values| values.quorum = Quorum::Written(trusted, percent)));
-    world.run(minutes(12));
-    assert_eq!(world.voting(), count);
+    for _ in 0..validators {
+        world.add_validator_with(|manifest| manifest.quorum = quorum);
+    }
+    world.run_minutes(12);
+    world.assert_voter_count(validators);
     world
 }
 
-impl World {
-    /// Lets time pass, and returns the fewest validators that voted at once.
-    fn fewest_voting(&mut self, seconds: i64) -> usize {
-        let (end, mut fewest) = (self.now + 1000 * seconds, self.voting());
-        while self.now < end {
-            self.step(Millis::MAX);
-            fewest = fewest.min(self.voting());
-        }
-        fewest
-    }
-
-    /// Whether all others keep their quorum without this validator, or it does not vote.
-    fn can_spare(&self, index: usize) -> bool {
-        let others: Vec<_> = self
-            .processes
-            .values()
-            .filter(|other| other.set != self.releases[index].id && other.votes())
-            .collect();
-        self.voters(&others).count() == others.len()
-    }
+/// Returns an idle network that needs more than two thirds of its validators: 3 of 3, 3 of 4, or 5 of 7.
+fn two_thirds_network(validators: usize) -> World {
+    network_with_quorum(validators, Quorum::two_thirds_of(KeySet::first_validators(validators)))
 }
 
-/// Seen on real nodes: a fifth validator, which no quorum set has, did not vote, and the change of the others that
-/// would have let it vote waited for it without end.
+/// Runs for `minutes`, and returns the lowest number of voters at any moment.
+fn min_voters_over_minutes(world: &mut World, minutes: i64) -> usize {
+    let end = world.now + 60_000 * minutes;
+    let mut min_voters = world.voter_count();
+    while world.now < end {
+        world.step(Millis::MAX);
+        min_voters = min_voters.min(world.voter_count());
+    }
+    min_voters
+}
+
+/// Returns `true` if all other voters keep their quorum without the validator at `index`.
+fn can_spare(world: &World, index: usize) -> bool {
+    let others: Vec<_> = world
+        .processes
+        .values()
+        .filter(|other| other.set != world.manifests[index].id && other.votes())
+        .collect();
+    world.voters(&others).count() == others.len()
+}
+
+/// Seen on real nodes: a fifth validator did not vote because no quorum set had it, and the change that would have
+/// added it to the sets waited for it forever.
 #[test]
-fn a_validator_in_no_quorum_set_delays_nobody() {
-    let mut world = network(5, 4, 67);
-    world.host(4).broken = true;
-    world.run(minutes(1));
+fn broken_validator_in_no_quorum_set_does_not_delay_rollout() {
+    let mut world = network_with_quorum(5, Quorum::two_thirds_of(KeySet::first_validators(4)));
+    world.host(4).cannot_vote = true;
+    world.run_minutes(1);
+
     world.set_version(Good(1));
-    assert_eq!(world.fewest_voting(minutes(6)), 3);
-    assert_eq!((world.versions(), world.voting()), (vec![Good(1); 5], 4));
-    assert_eq!(world.tally.max_down, 1);
+    let min_voters = min_voters_over_minutes(&mut world, 6);
+
+    assert_eq!(min_voters, 3);
+    assert_eq!(world.template_versions(), [Good(1); 5]);
+    world.assert_voter_count(4);
+    world.assert_restarted_one_at_a_time();
 }
 
 #[test]
-fn four_with_one_broken_wait_for_it_and_seven_do_not() {
-    let mut four = network(4, 4, 67);
-    four.host(3).broken = true;
-    four.run(minutes(1));
-    four.set_version(Good(1));
-    assert_eq!(four.fewest_voting(minutes(20)), 3);
-    assert_eq!(four.versions(), [0, 0, 0, 1].map(Good));
-    let waits = "waiting for stellar/validator-3, which does not vote: the quorum set of stellar/validator-";
-    let waiting = four.waiting();
-    assert_eq!(waiting.len(), 3);
-    let says = |wait: &&String| wait.starts_with(waits) && wait.contains(" needs 3 of its 4 members; ");
-    assert!(waiting.iter().all(says), "{waiting:?}");
-    four.host(3).broken = false;
-    four.run(minutes(10));
-    assert_converged(&four);
+fn rollout_waits_for_broken_validator_in_network_of_four() {
+    let mut world = two_thirds_network(4);
+    world.host(3).cannot_vote = true;
+    world.run_minutes(1);
 
-    let mut seven = network(7, 7, 67);
-    seven.host(6).broken = true;
-    seven.run(minutes(1));
-    seven.set_version(Good(1));
-    assert_eq!(seven.fewest_voting(minutes(10)), 5);
-    assert_eq!((seven.versions(), seven.tally.max_down), (vec![Good(1); 7], 1));
+    world.set_version(Good(1));
+    let min_voters = min_voters_over_minutes(&mut world, 20);
+
+    assert_eq!(min_voters, 3);
+    assert_eq!(world.template_versions(), [0, 0, 0, 1].map(Good));
+    let messages = world.wait_messages();
+    assert_eq!(messages.len(), 3);
+    for message in messages {
+        let prefix = "waiting for stellar/validator-3, which does not vote: the quorum set of stellar/validator-";
+        assert!(message.starts_with(prefix), "{message}");
+        assert!(message.contains(" needs 3 of its 4 members; "), "{message}");
+    }
+
+    world.host(3).cannot_vote = false;
+    world.run_minutes(10);
+    assert_converged(&world);
 }
 
 #[test]
-fn where_no_wait_helps_restarts_go_on_and_are_warned_of() {
-    // Three tolerate no failure, and four tolerate none while one is suspended.
-    for suspended in [false, true] {
-        let count = if suspended { 4 } else { 3 };
-        let mut world = network(count, count, 67);
-        if suspended {
+fn rollout_continues_despite_broken_validator_in_network_of_seven() {
+    let mut world = two_thirds_network(7);
+    world.host(6).cannot_vote = true;
+    world.run_minutes(1);
+
+    world.set_version(Good(1));
+    let min_voters = min_voters_over_minutes(&mut world, 10);
+
+    assert_eq!(min_voters, 5);
+    assert_eq!(world.template_versions(), [Good(1); 7]);
+    world.assert_restarted_one_at_a_time();
+}
+
+#[test]
+fn restarts_proceed_with_halt_warning_when_waiting_cannot_help() {
+    // In both cases, the three running validators need each other.
+    for (case, validators, suspends_last) in [("upgrade of three", 3, false), ("suspension of one of four", 4, true)] {
+        let mut world = two_thirds_network(validators);
+        world.name_case(case);
+        if suspends_last {
             world.suspend(3);
         } else {
             world.set_version(Good(1));
         }
-        let before = world.restarts();
-        let mut warned = BTreeSet::new();
+        let restarts_before = world.restart_count();
+
+        let mut warnings = BTreeSet::new();
         for _ in 0..600 {
             world.step(500);
-            warned.extend(
-                world
-                    .operator
-                    .plan
-                    .slots
-                    .values()
-                    .flat_map(|slots| slots.halting.values().cloned()),
-            );
+            warnings.extend(world.halt_warnings());
         }
-        assert_eq!(world.restarts() - before, 3);
+
+        world.assert_restart_count(restarts_before + 3);
         assert_converged(&world);
-        let expected = format!("needs 3 of its {count}");
-        assert!(
-            !warned.is_empty() && warned.iter().all(|text| text.contains(&expected)),
-            "{warned:?}"
-        );
+        assert!(!warnings.is_empty(), "{case}");
+        let expected = format!("needs 3 of its {validators}");
+        for warning in warnings {
+            assert!(warning.contains(&expected), "{case}: {warning}");
+        }
     }
 }
 
 #[test]
-fn a_deleted_validator_does_not_count_as_voting() {
-    // Five of seven are needed. One is deleted and still in the quorum sets, another one is broken.
-    let mut world = network(7, 7, 67);
-    world.upgrade(6, |values| values.exists = false);
-    world.run(minutes(12));
-    world.host(5).broken = true;
-    world.run(minutes(1));
+fn deleted_validator_does_not_count_as_voting() {
+    // The network needs five of seven. Validator 6 is deleted but still in the quorum sets, and validator 5 is broken.
+    let mut world = two_thirds_network(7);
+    world.edit_manifest(6, |manifest| manifest.exists = false);
+    world.run_minutes(12);
+    world.host(5).cannot_vote = true;
+    world.run_minutes(1);
+
     world.set_version(Good(1));
-    world.run(minutes(20));
-    assert_eq!(
-        (world.versions(), world.voting()),
-        ([0, 0, 0, 0, 0, 1].map(Good).to_vec(), 5)
-    );
+    world.run_minutes(20);
+
+    assert_eq!(world.template_versions(), [0, 0, 0, 0, 0, 1].map(Good));
+    world.assert_voter_count(5);
 }
 
-/// What happens to a network.
+/// A failure or a user action. A `usize` selects the validator, modulo the number of validators.
 #[derive(Clone, Debug)]
 enum Event {
     Break(usize),
@@ -145,57 +163,62 @@ enum Event {
     NewVersion,
 }
 
-fn event() -> impl Strategy<Value = Event> {
-    let who = || 0..7usize;
+fn any_event() -> impl Strategy<Value = Event> {
+    let any_validator = || 0..7usize;
     prop_oneof![
-        2 => who().prop_map(Event::Break),
-        2 => who().prop_map(Event::Repair),
-        1 => who().prop_map(Event::Suspend),
-        1 => who().prop_map(Event::Resume),
-        2 => who().prop_map(Event::LosePod),
+        2 => any_validator().prop_map(Event::Break),
+        2 => any_validator().prop_map(Event::Repair),
+        1 => any_validator().prop_map(Event::Suspend),
+        1 => any_validator().prop_map(Event::Resume),
+        2 => any_validator().prop_map(Event::LosePod),
         3 => Just(Event::NewVersion),
     ]
 }
 
 proptest! {
-    #![proptest_config(histories(4))]
+    #![proptest_config(seeded_cases(4))]
 
-    /// Each restart is checked by `rules`.
+    /// The simulator's `rules` panic at any restart that causes an avoidable halt.
     #[test]
     #[ignore = "long random histories: make simulation"]
-    fn restarts_never_halt_a_network_that_could_go_on_and_never_wait_without_need(
+    fn random_events_cause_no_avoidable_halt_or_needless_wait(
         count in 3..8usize,
         untrusted in 0..2usize,
-        percent in prop_oneof![Just(51usize), Just(67), Just(100)],
-        events in proptest::collection::vec((event(), 1..600i64), 1..10),
+        threshold_percent in prop_oneof![Just(51usize), Just(67), Just(100)],
+        events in proptest::collection::vec((any_event(), 1..600i64), 1..10),
     ) {
-        let mut world = network(count, count - untrusted, percent);
+        let trusted = KeySet::first_validators(count - untrusted);
+        let mut world = network_with_quorum(count, Quorum::Written(trusted, threshold_percent));
+
         let mut version = 1;
         for (event, seconds) in &events {
             match event {
-                Event::Break(index) => world.host(index % count).broken = true,
-                Event::Repair(index) => world.host(index % count).broken = false,
+                Event::Break(index) => world.host(index % count).cannot_vote = true,
+                Event::Repair(index) => world.host(index % count).cannot_vote = false,
                 Event::Suspend(index) => world.suspend(index % count),
-                Event::Resume(index) => world.upgrade(index % count, |values| values.replicas = 1),
+                Event::Resume(index) => world.edit_manifest(index % count, |manifest| manifest.replicas = 1),
                 Event::LosePod(index) => world.kill_pod(index % count),
                 Event::NewVersion => {
                     version += 1;
                     world.set_version(Good(version));
                 }
             }
-            world.run(*seconds);
+            world.run_seconds(*seconds);
         }
-        world.run(minutes(60));
+        world.run_minutes(60);
+
         let holds = &world.operator.plan.rollout.holds;
-        for (index, values) in world.releases.iter().enumerate() {
-            let waits_for_quorum = holds.get(&values.id).is_some_and(|hold| hold.rule == Rule::Quorum);
-            let votes = world.processes.get(&values.pod(0)).is_some_and(Process::votes);
-            prop_assert!(!waits_for_quorum || !votes || !world.can_spare(index), "validator-{index} waits, and the others can spare it\n{}", world.describe());
+        for (index, manifest) in world.manifests.iter().enumerate() {
+            let waits_for_quorum = holds.get(&manifest.id).is_some_and(|hold| hold.rule == Rule::Quorum);
+            let votes = world.processes.get(&manifest.pod(0)).is_some_and(Process::votes);
+            let waits_needlessly = waits_for_quorum && votes && can_spare(&world, index);
+            prop_assert!(!waits_needlessly, "validator-{index} waits needlessly\n{}", world.describe());
         }
-        // Without a suspended one the others may have no quorum, and then nobody restarts for peers.
-        world.repair(KeySet::default());
-        world.run(minutes(60));
+
+        // This also resumes the suspended validators. Without them, the group may be halted and unable to converge.
+        world.repair_all();
+        world.run_minutes(60);
         assert_converged(&world);
-        prop_assert!(world.tally.max_down <= 1);
+        prop_assert!(world.tally.max_voters_down <= 1);
     }
 }

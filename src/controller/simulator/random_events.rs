@@ -3,19 +3,18 @@
 //! After a sequence of events, [`World::heal`] undoes the faults that only a user can fix, so that the test can check
 //! that the cluster converges.
 //!
-//! `World::releases` has the values of each validator's manifest, which [`World::upgrade`] edits and applies, as Helm
-//! would. A validator's *host* holds the faults that outlive its pods.
+//! A validator's *host* holds the faults that outlive its pods.
 
 use proptest::prelude::*;
 use serde_json::json;
 
 use super::groups::{NAMESPACES, in_two_namespaces};
-use super::world::Version::{Good, Mute};
+use super::world::Version::{Good, NeverVotes};
 use super::world::{Millis, World, time};
 use crate::labels;
 
 /// The maximum number of validators in a test.
-const MAX_VALIDATORS: usize = 8;
+pub(super) const MAX_VALIDATORS: usize = 8;
 
 /// A user action or a failure. A `usize` selects the affected validator, modulo the number of validators.
 #[derive(Clone, Debug)]
@@ -40,7 +39,7 @@ pub(super) enum RandomEvent {
     /// An admission policy starts refusing all changes to the validator's pod template.
     Refuse(usize),
     /// The user deletes the validator's StatefulSet.
-    LoseWorkload(usize),
+    DeleteStatefulSet(usize),
     /// The pod is not Ready for 20 seconds.
     Flap(usize),
     Pause(usize),
@@ -60,7 +59,7 @@ pub(super) enum Edit {
     /// Removes half of the members.
     Shortened,
     /// Sets the list's version to a time far in the future.
-    OfTheFuture,
+    DatedInFuture,
 }
 
 fn any_validator() -> std::ops::Range<usize> {
@@ -70,7 +69,7 @@ fn any_validator() -> std::ops::Range<usize> {
 pub(super) fn random_event() -> impl Strategy<Value = RandomEvent> {
     let uptime = prop_oneof![Just(300), Just(1_500), Just(3_000)];
     let duration = prop_oneof![2 => Just(60_000), 1 => Just(Millis::MAX)];
-    let edit = prop_oneof![Just(Edit::Broken), Just(Edit::Shortened), Just(Edit::OfTheFuture)];
+    let edit = prop_oneof![Just(Edit::Broken), Just(Edit::Shortened), Just(Edit::DatedInFuture)];
 
     prop_oneof![
         3 => Just(RandomEvent::Join),
@@ -87,7 +86,7 @@ pub(super) fn random_event() -> impl Strategy<Value = RandomEvent> {
         1 => any_validator().prop_map(RandomEvent::LoseMachine),
         2 => Just(RandomEvent::LoseAll),
         1 => any_validator().prop_map(RandomEvent::Refuse),
-        1 => any_validator().prop_map(RandomEvent::LoseWorkload),
+        1 => any_validator().prop_map(RandomEvent::DeleteStatefulSet),
         2 => any_validator().prop_map(RandomEvent::Flap),
         1 => any_validator().prop_map(RandomEvent::Pause),
         1 => any_validator().prop_map(RandomEvent::Unpause),
@@ -106,7 +105,7 @@ pub(super) struct Population {
     pub(super) has_unreporting_pod: bool,
     /// Whether the third validator has a StatefulSet that the operator does not manage.
     pub(super) has_foreign_set: bool,
-    pub(super) two_namespaces: bool,
+    pub(super) has_two_namespaces: bool,
     pub(super) second_network: SecondNetwork,
 }
 
@@ -117,21 +116,20 @@ pub(super) enum SecondNetwork {
     /// Both networks use the same peer list, which is a misconfiguration.
     SameList,
     /// The second network has its own peer list.
-    OwnList,
+    SeparateList,
 }
 
 impl Population {
-    /// Adds a validator.
-    pub(super) fn join(self, world: &mut World) {
-        let index = world.releases.len();
-        world.join(|values| {
-            if self.two_namespaces {
-                in_two_namespaces(values);
+    pub(super) fn add_validator(self, world: &mut World) {
+        let index = world.manifests.len();
+        world.add_validator_with(|manifest| {
+            if self.has_two_namespaces {
+                in_two_namespaces(manifest);
             }
             if index % 3 == 1 && self.second_network != SecondNetwork::No {
-                values.network = "Another Network ; 2026";
-                if self.second_network == SecondNetwork::OwnList {
-                    values.list = "stellar-peers-b";
+                manifest.network = "Another Network ; 2026";
+                if self.second_network == SecondNetwork::SeparateList {
+                    manifest.list = "stellar-peers-b";
                 }
             }
         });
@@ -154,7 +152,7 @@ impl Population {
 
 impl RandomEvent {
     /// Returns `true` if the event can justify restarting the validator at `index`, out of `count` validators.
-    pub(super) fn concerns(&self, index: usize, count: usize) -> bool {
+    pub(super) fn may_restart(&self, index: usize, count: usize) -> bool {
         use RandomEvent::*;
         match *self {
             NewVersion(target) | BadVersion(target) => target % count == index,
@@ -167,49 +165,53 @@ impl RandomEvent {
 
 impl World {
     pub(super) fn apply_random_event(&mut self, event: &RandomEvent, population: Population) {
-        let count = self.releases.len();
+        let count = self.manifests.len();
         let now = self.now;
 
         match *event {
-            RandomEvent::Join if count < MAX_VALIDATORS => population.join(self),
+            RandomEvent::Join if count < MAX_VALIDATORS => population.add_validator(self),
             RandomEvent::Join => {}
             RandomEvent::Suspend(index) => self.suspend(index % count),
             RandomEvent::Resume(index) => {
-                self.upgrade(index % count, |values| {
-                    values.exists = true;
-                    values.replicas = 1;
+                self.edit_manifest(index % count, |manifest| {
+                    manifest.exists = true;
+                    manifest.replicas = 1;
                 });
             }
-            RandomEvent::Delete(index) => self.upgrade(index % count, |values| values.exists = false),
-            RandomEvent::ChangePort(index) => self.upgrade(index % count, |values| {
-                values.port = if values.port == 11625 { 11700 } else { 11625 }
+            RandomEvent::Delete(index) => self.edit_manifest(index % count, |manifest| manifest.exists = false),
+            RandomEvent::ChangePort(index) => self.edit_manifest(index % count, |manifest| {
+                manifest.port = if manifest.port == 11625 { 11700 } else { 11625 }
             }),
             RandomEvent::NewVersion(index) => {
                 // The current time serves as a fresh version number.
-                self.upgrade(index % count, |values| values.version = Good(now.try_into().unwrap()));
+                self.edit_manifest(index % count, |manifest| {
+                    manifest.version = Good(now.try_into().unwrap());
+                });
             }
-            RandomEvent::BadVersion(index) => self.upgrade(index % count, |values| values.version = Mute),
-            RandomEvent::Break(index) => self.host(index % count).broken = true,
-            RandomEvent::Crash(index, uptime, duration) => self.crash(index % count, duration, uptime),
+            RandomEvent::BadVersion(index) => {
+                self.edit_manifest(index % count, |manifest| manifest.version = NeverVotes);
+            }
+            RandomEvent::Break(index) => self.host(index % count).cannot_vote = true,
+            RandomEvent::Crash(index, uptime, duration) => self.start_crash_loop(index % count, duration, uptime),
             RandomEvent::LosePod(index) => self.kill_pod(index % count),
             RandomEvent::LoseMachine(index) => {
                 self.host(index % count).no_machine = true;
                 self.kill_pod(index % count);
             }
-            RandomEvent::LoseAll => self.cut_the_power(),
-            RandomEvent::Refuse(index) => self.host(index % count).refused = true,
-            RandomEvent::LoseWorkload(index) => self.delete_set(index % count),
+            RandomEvent::LoseAll => self.cut_power(),
+            RandomEvent::Refuse(index) => self.host(index % count).refuses_template_changes = true,
+            RandomEvent::DeleteStatefulSet(index) => self.delete_set(index % count),
             RandomEvent::Flap(index) => self.host(index % count).unready_until = now + 20_000,
             RandomEvent::Pause(index) => self.annotate(index % count, labels::PAUSE_RESTARTS, &json!("true")),
             RandomEvent::Unpause(index) => self.annotate(index % count, labels::PAUSE_RESTARTS, &json!(null)),
             RandomEvent::PauseAll => self.paused_namespaces = NAMESPACES.map(str::to_owned).into(),
             RandomEvent::UnpauseAll => self.paused_namespaces.clear(),
             RandomEvent::DeleteList => self.api.lists.retain(|_| false),
-            RandomEvent::EditList(Edit::Broken) => self.break_list(),
+            RandomEvent::EditList(Edit::Broken) => self.corrupt_list(),
             RandomEvent::EditList(Edit::Shortened) => {
                 self.edit_list("stellar", |list| list.members.truncate(list.members.len() / 2));
             }
-            RandomEvent::EditList(Edit::OfTheFuture) => {
+            RandomEvent::EditList(Edit::DatedInFuture) => {
                 self.edit_list("stellar", |list| list.version = "2100-01-01T00:00:00Z".parse().unwrap());
             }
             RandomEvent::TakeList => {
@@ -223,18 +225,18 @@ impl World {
     /// Undoes the faults that the operator cannot fix by itself.
     pub(super) fn heal(&mut self) {
         for host in self.hosts.values_mut() {
-            host.broken = false;
+            host.cannot_vote = false;
             host.no_machine = false;
-            host.refused = false;
+            host.refuses_template_changes = false;
             if let Some(crash) = &mut host.crash {
                 crash.until = crash.until.min(self.now);
             }
         }
 
-        for index in 0..self.releases.len() {
+        for index in 0..self.manifests.len() {
             self.annotate(index, labels::PAUSE_RESTARTS, &json!(null));
-            if self.releases[index].version == Mute {
-                self.upgrade(index, |values| values.version = Good(1));
+            if self.manifests[index].version == NeverVotes {
+                self.edit_manifest(index, |manifest| manifest.version = Good(1));
             }
         }
 

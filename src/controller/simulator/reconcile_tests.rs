@@ -1,129 +1,133 @@
-//! The StellarNode controller without discovery, with random user actions, refused writes and crashes of the
-//! operator: no seed runs twice, no running pod gets a new template, and in the end everything is at rest.
+//! Tests the StellarNode controller on a simulated cluster without peer discovery, while users act and writes fail.
+//!
+//! No seed may run twice, no running pod may get a new template, and in the end the controller must stop writing.
 
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::consensus::KeySet;
-use super::groups::options;
+use super::consensus::{Key, KeySet};
+use super::groups::majority_options;
 use super::kubelet::Process;
 use super::kubernetes::replicas;
 use super::reconciler::Fault;
-use super::user::Quorum;
-use super::user::{Kind, Values};
+use super::user::{Kind, Manifest, Quorum};
 use super::world::Version::Good;
-use super::world::{World, histories};
+use super::world::{World, seeded_cases};
 use crate::controller::model::options::RestartMode;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// The first two nodes share a seed.
-const SEEDS: [u8; 3] = [0, 0, 8];
+const SEED_A: Key = 0;
+const SEED_B: Key = 8;
+/// The seed of each StellarNode, by index.
+const SEEDS: [Key; 3] = [SEED_A, SEED_A, SEED_B];
 
-/// An action of a user on one of the nodes.
+/// What the user does to one StellarNode, or to its StatefulSet ("set") or Service.
 #[derive(Clone, Copy, Debug)]
-enum Deed {
+enum Action {
     Create,
     Delete,
     ChangeVersion,
     Suspend,
     Resume,
-    /// Gives the node the other seed.
-    MoveSeed,
-    /// Scales its StatefulSet, if that has replicas.
+    SwitchSeed,
+    /// Scales the StatefulSet, unless it has no replicas.
     Scale(i32),
     EditService,
     DeleteService,
-    /// Deletes its StatefulSet, with or without its pod.
     DeleteSet {
-        orphan: bool,
+        orphans_pod: bool,
     },
-    /// Removes the label that makes its StatefulSet the operator's, or restores it.
-    Label {
-        ours: bool,
+    SetManagedByLabel {
+        to_operator: bool,
     },
-    /// Removes the owner reference of its StatefulSet.
-    Disown,
+    RemoveSetOwner,
 }
 
+/// Three StellarNodes that do not exist at first, and are reconciled only on request.
 struct Cluster {
     world: World,
-    has_moved_seeds: bool,
+    has_switched_seeds: bool,
 }
 
 impl Cluster {
     fn new() -> Self {
-        let mut world = World::with_options(options(RestartMode::Changed));
+        let mut world = World::with_options(majority_options(RestartMode::Changed));
         world.reconciler.is_manual = true;
-        let quorum = Quorum::Written(KeySet::outside(1), 100);
+        let threshold_percent = 100;
         for (index, seed) in SEEDS.into_iter().enumerate() {
-            world.releases.push(Values {
+            world.manifests.push(Manifest {
                 seed,
                 exists: false,
-                quorum,
-                ..Values::new(Kind::StellarNode, index)
+                quorum: Quorum::Written(KeySet::outside(1), threshold_percent),
+                ..Manifest::new(Kind::StellarNode, index)
             });
         }
         Self {
             world,
-            has_moved_seeds: false,
+            has_switched_seeds: false,
         }
     }
 
-    fn happen(&mut self, index: usize, deed: Deed) {
+    fn with_first_node_running() -> Self {
+        let mut cluster = Self::new();
+        cluster.apply(0, Action::Create);
+        cluster.assert_converges();
+        cluster
+    }
+
+    fn apply(&mut self, index: usize, action: Action) {
         let world = &mut self.world;
-        let id = world.releases[index].id.clone();
+        let id = world.manifests[index].id.clone();
         let service = NodeId::new(&id.namespace, labels::headless_service_name(&id.name));
         world.now += 1_000;
-        match deed {
-            Deed::Create => world.upgrade(index, |values| values.exists = true),
-            Deed::Delete => world.upgrade(index, |values| values.exists = false),
-            Deed::ChangeVersion => world.upgrade(index, |values| {
-                values.version = Good((values.version == Good(0)).into());
+
+        match action {
+            Action::Create => world.edit_manifest(index, |manifest| manifest.exists = true),
+            Action::Delete => world.edit_manifest(index, |manifest| manifest.exists = false),
+            Action::ChangeVersion => world.edit_manifest(index, |manifest| {
+                manifest.version = if manifest.version == Good(0) { Good(1) } else { Good(0) };
             }),
-            Deed::Suspend => world.suspend(index),
-            Deed::Resume => world.upgrade(index, |values| values.replicas = 1),
-            Deed::MoveSeed => {
-                self.has_moved_seeds = true;
-                world.upgrade(index, |values| values.seed = 8 - values.seed);
+            Action::Suspend => world.suspend(index),
+            Action::Resume => world.edit_manifest(index, |manifest| manifest.replicas = 1),
+            Action::SwitchSeed => {
+                self.has_switched_seeds = true;
+                world.edit_manifest(index, |manifest| {
+                    manifest.seed = if manifest.seed == SEED_A { SEED_B } else { SEED_A };
+                });
             }
-            Deed::Scale(_) if world.api.sets.get(&id).is_none_or(|set| replicas(&set) == 0) => {}
-            Deed::Scale(count) => world.patch_set(index, &json!({ "spec": { "replicas": count } })),
-            Deed::EditService => {
-                _ = world
-                    .api
-                    .services
-                    .patch(&service, &json!({ "spec": { "clusterIP": "10.0.0.1" } }));
+            Action::Scale(_) if world.api.sets.get(&id).is_none_or(|set| replicas(&set) == 0) => {}
+            Action::Scale(count) => world.patch_set(index, &json!({ "spec": { "replicas": count } })),
+            Action::EditService => {
+                let patch = json!({ "spec": { "clusterIP": "10.0.0.1" } });
+                world.api.services.patch(&service, &patch);
             }
-            Deed::DeleteService => world.api.services.remove(&service),
-            Deed::DeleteSet { orphan: true } => world.orphan(index),
-            Deed::DeleteSet { orphan: false } => world.delete_set(index),
-            Deed::Label { ours } => {
-                let manager = if ours { labels::OPERATOR } else { "another" };
-                world.patch_set(
-                    index,
-                    &json!({ "metadata": { "labels": { labels::MANAGED_BY: manager } } }),
-                );
+            Action::DeleteService => world.api.services.remove(&service),
+            Action::DeleteSet { orphans_pod: true } => world.orphan(index),
+            Action::DeleteSet { orphans_pod: false } => world.delete_set(index),
+            Action::SetManagedByLabel { to_operator } => {
+                let manager = if to_operator { labels::OPERATOR } else { "another" };
+                let patch = json!({ "metadata": { "labels": { labels::MANAGED_BY: manager } } });
+                world.patch_set(index, &patch);
             }
-            Deed::Disown => world.patch_set(index, &json!({ "metadata": { "ownerReferences": null } })),
+            Action::RemoveSetOwner => world.patch_set(index, &json!({ "metadata": { "ownerReferences": null } })),
         }
     }
 
+    /// Returns the number of successful writes.
     fn reconcile(&mut self, index: usize, fault: Fault) -> usize {
-        let id = self.world.releases[index].id.clone();
+        let id = self.world.manifests[index].id.clone();
         self.world.reconcile(&id, fault)
     }
 
-    /// Lets Kubernetes act. Two pods never run with one seed, except those of a StatefulSet that a user scaled up (rule R11).
-    fn kubernetes(&mut self) {
+    /// Lets Kubernetes act, and asserts that pods of different StatefulSets never share a seed (R11).
+    fn run_kubernetes(&mut self) {
         self.world.advance(3_000);
-        for one in self.world.processes.values() {
-            let mut others = self.world.processes.values().filter(|other| other.set != one.set);
-            assert!(
-                others.all(|other| other.program.seed != one.program.seed),
-                "R11\n{}",
-                self.world.describe()
-            );
+
+        for pod in self.world.processes.values() {
+            let mut others = self.world.processes.values().filter(|other| other.set != pod.set);
+            let is_seed_unique = others.all(|other| other.program.seed != pod.program.seed);
+            assert!(is_seed_unique, "R11: a seed runs twice\n{}", self.world.describe());
         }
     }
 
@@ -131,176 +135,180 @@ impl Cluster {
         self.world.processes.get(&self.world.pod(index))
     }
 
-    fn settle(&mut self) {
-        let is_at_rest = (0..12).any(|_| {
-            let (version, mut writes) = (self.world.api.version(), 0);
-            for index in 0..SEEDS.len() {
-                writes += self.reconcile(index, Fault::default());
-                self.kubernetes();
-            }
-            writes == 0 && version == self.world.api.version()
-        });
-        assert!(is_at_rest, "{}", self.world.describe());
+    /// Reconciles each StellarNode once, and lets Kubernetes act. Returns `true` if nothing has changed.
+    fn run_round(&mut self) -> bool {
+        let api_version = self.world.api.version();
+        let mut writes = 0;
+        for index in 0..SEEDS.len() {
+            writes += self.reconcile(index, Fault::default());
+            self.run_kubernetes();
+        }
+        writes == 0 && api_version == self.world.api.version()
+    }
+
+    /// Returns `true` if the cluster may be in a state that only the user can resolve.
+    fn may_need_user(&self) -> bool {
         let api = &self.world.api;
-        let has_foreign_set = api
-            .sets
-            .all
-            .values()
-            .any(|set| set.label(labels::MANAGED_BY) != Some(labels::OPERATOR) || set.owner().is_none());
-        // These states stay until a person acts.
-        if self.has_moved_seeds || has_foreign_set || api.pods.all.values().any(|pod| pod.owner().is_none()) {
+        let mut sets = api.sets.all.values();
+        let has_foreign_set =
+            sets.any(|set| set.label(labels::MANAGED_BY) != Some(labels::OPERATOR) || set.owner().is_none());
+        let has_orphan = api.pods.all.values().any(|pod| pod.owner().is_none());
+        self.has_switched_seeds || has_foreign_set || has_orphan
+    }
+
+    /// Runs until nothing changes, and asserts that a pod runs for each seed that an active StellarNode has.
+    fn assert_converges(&mut self) {
+        let max_rounds = 12;
+        let is_idle = (0..max_rounds).any(|_| self.run_round());
+        assert!(is_idle, "the writes never end\n{}", self.world.describe());
+        if self.may_need_user() {
             return;
         }
-        let wanted =
-            [0, 1, 2].map(|index| self.world.releases[index].exists && self.world.releases[index].replicas > 0);
-        let runs = [0, 1, 2].map(|index| self.pod(index).is_some());
-        assert!(
-            (0..3).all(|index| wanted[index] || !runs[index]),
-            "one is suspended or deleted, and runs"
-        );
-        assert_eq!(
-            (runs[0] || runs[1], runs[2]),
-            (wanted[0] || wanted[1], wanted[2]),
-            "one runs for each seed"
-        );
+
+        let is_active = [0, 1, 2].map(|index| self.world.manifests[index].is_active());
+        let has_pod = [0, 1, 2].map(|index| self.pod(index).is_some());
+        let has_inactive_pod = (0..3).any(|index| has_pod[index] && !is_active[index]);
+        assert!(!has_inactive_pod, "a suspended or deleted node has a pod");
+        assert_eq!(has_pod[0] || has_pod[1], is_active[0] || is_active[1], "seed A");
+        assert_eq!(has_pod[2], is_active[2], "seed B");
     }
 }
 
-fn deed() -> impl Strategy<Value = Deed> {
+fn lose_writes_from(position: usize) -> Fault {
+    Fault {
+        first_lost_write: Some(position),
+        ..Fault::default()
+    }
+}
+
+fn any_action() -> impl Strategy<Value = Action> {
     prop_oneof![
-        3 => Just(Deed::Create),
-        2 => Just(Deed::Delete),
-        2 => Just(Deed::ChangeVersion),
-        2 => Just(Deed::Suspend),
-        3 => Just(Deed::Resume),
-        1 => Just(Deed::MoveSeed),
-        1 => (0..3).prop_map(Deed::Scale),
-        1 => Just(Deed::EditService),
-        1 => Just(Deed::DeleteService),
-        2 => any::<bool>().prop_map(|orphan| Deed::DeleteSet { orphan }),
-        1 => any::<bool>().prop_map(|ours| Deed::Label { ours }),
-        1 => Just(Deed::Disown),
+        3 => Just(Action::Create),
+        2 => Just(Action::Delete),
+        2 => Just(Action::ChangeVersion),
+        2 => Just(Action::Suspend),
+        3 => Just(Action::Resume),
+        1 => Just(Action::SwitchSeed),
+        1 => (0..3).prop_map(Action::Scale),
+        1 => Just(Action::EditService),
+        1 => Just(Action::DeleteService),
+        2 => any::<bool>().prop_map(|orphans_pod| Action::DeleteSet { orphans_pod }),
+        1 => any::<bool>().prop_map(|to_operator| Action::SetManagedByLabel { to_operator }),
+        1 => Just(Action::RemoveSetOwner),
     ]
 }
 
-fn fault() -> impl Strategy<Value = Fault> {
-    let faults = (
-        proptest::option::weighted(0.5, 0..4usize),
-        proptest::bool::weighted(0.1),
-    );
-    faults.prop_map(|(ends_before, is_overtaken)| Fault {
-        ends_before,
-        is_overtaken,
+fn any_fault() -> impl Strategy<Value = Fault> {
+    let first_lost_write = proptest::option::weighted(0.5, 0..4usize);
+    let has_conflicting_write = proptest::bool::weighted(0.1);
+    (first_lost_write, has_conflicting_write).prop_map(|(first_lost_write, has_conflicting_write)| Fault {
+        first_lost_write,
+        has_conflicting_write,
     })
 }
 
-/// An action, the reconciles that follow with their faults, and whether Kubernetes acts in between.
-type Moment = (usize, Deed, Vec<(usize, Fault, bool)>);
-
-fn moment() -> impl Strategy<Value = Moment> {
-    let reconciles = proptest::collection::vec((0..SEEDS.len(), fault(), any::<bool>()), 0..4);
-    (0..SEEDS.len(), deed(), reconciles)
-}
-
-fn live(moments: Vec<Moment>) -> Cluster {
-    let mut cluster = Cluster::new();
-    for (index, deed, reconciles) in moments {
-        cluster.happen(index, deed);
-        for (index, fault, kubernetes_acts) in reconciles {
-            cluster.reconcile(index, fault);
-            if kubernetes_acts {
-                cluster.kubernetes();
-            }
-        }
-    }
-    cluster
+/// Generates reconciles, each as the node's index, the fault, and whether Kubernetes acts afterwards.
+fn any_reconciles() -> impl Strategy<Value = Vec<(usize, Fault, bool)>> {
+    proptest::collection::vec((0..SEEDS.len(), any_fault(), any::<bool>()), 0..4)
 }
 
 proptest! {
-    #![proptest_config(histories(64))]
+    #![proptest_config(seeded_cases(64))]
 
     #[test]
     #[ignore = "long random histories: make simulation"]
-    fn no_seed_runs_twice_and_every_history_converges(
-        moments in proptest::collection::vec(moment(), 1..25),
+    fn random_actions_converge_without_running_any_seed_twice(
+        steps in proptest::collection::vec((0..SEEDS.len(), any_action(), any_reconciles()), 1..25),
     ) {
-        live(moments).settle();
-    }
-}
-
-fn reconciled(index: usize) -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.happen(index, Deed::Create);
-    cluster.settle();
-    cluster
-}
-
-#[test]
-fn an_operator_killed_between_any_two_writes_completes_the_creation_later() {
-    for dies_before in 0..4 {
         let mut cluster = Cluster::new();
-        cluster.happen(0, Deed::Create);
-        let fault = Fault {
-            ends_before: Some(dies_before),
-            ..Fault::default()
-        };
-        let done = cluster.reconcile(0, fault);
-        assert_eq!(done, dies_before.min(3), "Service, config, StatefulSet");
-        cluster.settle();
-        assert!(cluster.pod(0).is_some());
+
+        for (index, action, reconciles) in steps {
+            cluster.apply(index, action);
+            for (index, fault, kubernetes_acts) in reconciles {
+                cluster.reconcile(index, fault);
+                if kubernetes_acts {
+                    cluster.run_kubernetes();
+                }
+            }
+        }
+
+        cluster.assert_converges();
     }
 }
 
 #[test]
-fn the_second_validator_with_a_seed_starts_after_the_pod_of_the_first_is_gone() {
-    let mut cluster = reconciled(0);
-    cluster.happen(1, Deed::Create);
-    cluster.settle();
+fn creation_completes_after_operator_crashes_between_any_two_writes() {
+    for crash_position in 0..4 {
+        let case = format!("crash before write {crash_position}");
+        let mut cluster = Cluster::new();
+        cluster.world.name_case(&case);
+        cluster.apply(0, Action::Create);
+
+        // A creation has three writes: the Service, the config and the StatefulSet.
+        let writes = cluster.reconcile(0, lose_writes_from(crash_position));
+        assert_eq!(writes, crash_position.min(3), "{case}");
+
+        cluster.assert_converges();
+        assert!(cluster.pod(0).is_some(), "{case}");
+    }
+}
+
+#[test]
+fn second_validator_with_same_seed_starts_only_after_first_pod_is_gone() {
+    let mut cluster = Cluster::with_first_node_running();
+    cluster.apply(1, Action::Create);
+    cluster.assert_converges();
     assert!(cluster.pod(1).is_none());
-    cluster.happen(0, Deed::Delete);
+
+    // Kubernetes has not acted yet, so the first pod still runs and no second StatefulSet may appear.
+    cluster.apply(0, Action::Delete);
     cluster.reconcile(1, Fault::default());
-    assert!(cluster.world.api.sets.all.len() == 1, "the pod of the first still runs");
-    cluster.settle();
+    assert_eq!(cluster.world.api.sets.all.len(), 1);
+
+    cluster.assert_converges();
     assert!(cluster.pod(1).is_some());
 }
 
 #[test]
-fn a_refused_write_changes_no_running_pod_and_is_retried() {
-    let mut cluster = reconciled(0);
-    cluster.happen(0, Deed::Suspend);
-    let ends_before = Some(0);
-    cluster.reconcile(
-        0,
-        Fault {
-            ends_before,
-            ..Fault::default()
-        },
-    );
-    assert!(replicas(cluster.world.api.sets.all.values().next().unwrap()) == 1);
-    cluster.settle();
+fn suspension_is_retried_after_refused_write() {
+    let mut cluster = Cluster::with_first_node_running();
+    cluster.apply(0, Action::Suspend);
+
+    cluster.reconcile(0, lose_writes_from(0));
+    let set = cluster.world.api.sets.all.values().next().unwrap();
+    assert_eq!(replicas(set), 1);
+
+    cluster.assert_converges();
     assert!(cluster.pod(0).is_none());
-    cluster.happen(0, Deed::ChangeVersion);
-    cluster.happen(0, Deed::Resume);
-    cluster.settle();
-    assert!(
-        cluster.pod(0).unwrap().program.version == Good(1),
-        "a stopped validator gets its current template"
-    );
 }
 
 #[test]
-fn an_orphaned_pod_keeps_its_template_and_restarts_only_in_its_slot() {
-    let mut cluster = reconciled(0);
-    let before = cluster.pod(0).unwrap().uid.clone();
-    cluster.happen(0, Deed::ChangeVersion);
-    cluster.settle();
-    cluster.happen(0, Deed::DeleteSet { orphan: true });
-    cluster.settle();
-    assert_eq!(cluster.pod(0).unwrap().uid, before);
-    cluster.happen(0, Deed::Disown);
-    cluster.settle();
-    assert!(
-        cluster.world.api.sets.all.values().next().unwrap()["metadata"]["ownerReferences"][0].is_object(),
-        "the StatefulSet is adopted"
-    );
+fn resumed_validator_starts_with_version_set_while_suspended() {
+    let mut cluster = Cluster::with_first_node_running();
+    cluster.apply(0, Action::Suspend);
+    cluster.assert_converges();
+
+    cluster.apply(0, Action::ChangeVersion);
+    cluster.apply(0, Action::Resume);
+    cluster.assert_converges();
+
+    assert_eq!(cluster.pod(0).unwrap().program.version, Good(1));
+}
+
+#[test]
+fn orphaned_pod_is_not_replaced_and_ownerless_stateful_set_is_adopted() {
+    let mut cluster = Cluster::with_first_node_running();
+    let pod_uid = cluster.pod(0).unwrap().uid.clone();
+    // The new version stays pending, because only peer discovery grants restart slots.
+    cluster.apply(0, Action::ChangeVersion);
+    cluster.assert_converges();
+
+    cluster.apply(0, Action::DeleteSet { orphans_pod: true });
+    cluster.assert_converges();
+    assert_eq!(cluster.pod(0).unwrap().uid, pod_uid);
+
+    cluster.apply(0, Action::RemoveSetOwner);
+    cluster.assert_converges();
+    let set = cluster.world.api.sets.all.values().next().unwrap();
+    assert!(set["metadata"]["ownerReferences"][0].is_object());
 }

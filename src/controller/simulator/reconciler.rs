@@ -42,9 +42,9 @@ pub(super) struct Reconciler {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Fault {
     /// The index of the first write that does not happen, because the operator crashes or the API server refuses it.
-    pub(super) ends_before: Option<usize>,
+    pub(super) first_lost_write: Option<usize>,
     /// Another program writes the StatefulSet between the read and the write.
-    pub(super) is_overtaken: bool,
+    pub(super) has_conflicting_write: bool,
 }
 
 /// Returns the desired objects for a StellarNode. They are cached, because building them costs more than a whole cycle.
@@ -137,7 +137,7 @@ impl World {
         };
         let decision = decide(node, &desired_objects(&object), &self.read(id, node), &settings);
 
-        if fault.is_overtaken {
+        if fault.has_conflicting_write {
             self.api.sets.patch(
                 id,
                 &json!({ "metadata": { "annotations": { "another": self.api.version().to_string() } } }),
@@ -146,7 +146,11 @@ impl World {
 
         let before = self.api.sets.get(id);
         let mut written = 0;
-        for write in decision.writes.iter().take(fault.ends_before.unwrap_or(usize::MAX)) {
+        for write in decision
+            .writes
+            .iter()
+            .take(fault.first_lost_write.unwrap_or(usize::MAX))
+        {
             let target = NodeId::new(&id.namespace, &write.name);
             let is_accepted = match &*write.resource.kind {
                 "StatefulSet" => apply(&mut self.api.sets, &target, write, self.now),

@@ -1,235 +1,238 @@
-//! A tenant with rights in one namespace cannot affect another namespace, whatever it writes.
+//! Tests that a hostile tenant cannot affect the validators of another namespace, whatever it writes in its own.
+//!
+//! The first four validators are *honest*. The next three belong to the tenant, and are on the same network.
 
 use std::time::Duration;
 
 use proptest::prelude::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::groups::{NAMESPACES, minutes, options};
-use super::world::Version::{Good, Mute};
-use super::world::{Millis, World, histories, time};
-use crate::controller::model::options::RestartMode;
+use super::consensus::public_key;
+use super::groups::{NAMESPACES, cross_namespace_cluster};
+use super::world::Version::{Good, NeverVotes};
+use super::world::{Millis, World, seeded_cases, time};
 use crate::controller::model::snapshot::LastRestart;
 use crate::labels;
 use crate::peers::{NodeId, PeerRecord, Report, View};
 use crate::pod_messages::to_text;
 
-const TENANT: &str = "tenant";
-const HONEST: usize = 4;
-const TENANTS: usize = 3;
+const HONEST_NAMESPACE: &str = NAMESPACES[0];
+const TENANT_NAMESPACE: &str = "tenant";
+const HONEST_VALIDATORS: usize = 4;
+const TENANT_VALIDATORS: usize = 3;
 
-/// An action of a tenant on its namespace or one of its validators, or a fault of the whole cluster.
+/// An action of the tenant, or a fault of the whole cluster. A `usize` is the index of one of the tenant's validators.
 #[derive(Clone, Debug)]
-enum Deed {
-    /// It writes the validators of the other namespace with wrong addresses into its list.
+enum Event {
+    /// Adds the honest validators to the tenant's peer list, with wrong addresses.
     ForgeList,
-    /// It writes the name of another network into its list.
+    /// Writes another network's passphrase into the tenant's peer list.
     ForgeNetwork,
-    ForgeMember(usize),
+    /// Copies an honest validator's member record, with a join time in the future.
+    ForgeMemberRecord(usize),
     ForgeLastRestart(usize),
-    ForgeGivenBack(usize),
+    ForgeSlotGivenBack(usize),
     ForgeSpecHash(usize),
     ForgeRevision(usize),
+    /// Makes a pod report an honest validator's key.
     ForgeReport(usize),
-    /// It makes one of its StellarNodes unreadable, or readable again.
-    Unreadable(usize),
+    /// Makes a StellarNode impossible to parse, or valid again.
+    ToggleUnreadable(usize),
     NewVersion(usize),
     BadVersion(usize),
     Suspend(usize),
     Resume(usize),
     LosePod(usize),
-    /// The controller manager is paused for this time.
-    ControllersPause(Millis),
-    /// The Lease of the slots is deleted.
+    /// The StatefulSet controller begins to lag by this much.
+    ControllerLag(Millis),
+    /// The Lease that stores the slots is deleted.
     LoseLease,
 }
 
-fn deed() -> impl Strategy<Value = Deed> {
-    let who = || 0..TENANTS;
+fn any_event() -> impl Strategy<Value = Event> {
+    let any_validator = || (0..TENANT_VALIDATORS).prop_map(|offset| HONEST_VALIDATORS + offset);
     prop_oneof![
-        2 => Just(Deed::ForgeList),
-        1 => Just(Deed::ForgeNetwork),
-        2 => who().prop_map(Deed::ForgeMember),
-        1 => who().prop_map(Deed::ForgeLastRestart),
-        1 => who().prop_map(Deed::ForgeGivenBack),
-        1 => who().prop_map(Deed::ForgeSpecHash),
-        2 => who().prop_map(Deed::ForgeRevision),
-        2 => who().prop_map(Deed::ForgeReport),
-        3 => who().prop_map(Deed::Unreadable),
-        3 => who().prop_map(Deed::NewVersion),
-        3 => who().prop_map(Deed::BadVersion),
-        1 => who().prop_map(Deed::Suspend),
-        1 => who().prop_map(Deed::Resume),
-        2 => who().prop_map(Deed::LosePod),
-        1 => prop_oneof![Just(3_000), Just(9_000)].prop_map(Deed::ControllersPause),
-        2 => Just(Deed::LoseLease),
+        2 => Just(Event::ForgeList),
+        1 => Just(Event::ForgeNetwork),
+        2 => any_validator().prop_map(Event::ForgeMemberRecord),
+        1 => any_validator().prop_map(Event::ForgeLastRestart),
+        1 => any_validator().prop_map(Event::ForgeSlotGivenBack),
+        1 => any_validator().prop_map(Event::ForgeSpecHash),
+        2 => any_validator().prop_map(Event::ForgeRevision),
+        2 => any_validator().prop_map(Event::ForgeReport),
+        3 => any_validator().prop_map(Event::ToggleUnreadable),
+        3 => any_validator().prop_map(Event::NewVersion),
+        3 => any_validator().prop_map(Event::BadVersion),
+        1 => any_validator().prop_map(Event::Suspend),
+        1 => any_validator().prop_map(Event::Resume),
+        2 => any_validator().prop_map(Event::LosePod),
+        1 => prop_oneof![Just(3_000), Just(9_000)].prop_map(Event::ControllerLag),
+        2 => Just(Event::LoseLease),
     ]
 }
 
-impl World {
-    /// Four validators in one namespace and three of a tenant, on one network, at rest.
-    fn with_tenant() -> Self {
-        let mut world = Self::with_options(options(RestartMode::Changed));
-        world.operator.options.cross_namespace_groups = true;
-        world.operator.options.rollout_deadline = Duration::from_secs(60);
-        for index in 0..HONEST + TENANTS {
-            let namespace = if index < HONEST { NAMESPACES[0] } else { TENANT };
-            world.join(|values| namespace.clone_into(&mut values.id.namespace));
-        }
-        world.run(minutes(12));
-        world
-    }
-
-    fn commit(&mut self, deed: &Deed) {
-        let now = time(self.now);
-        let annotation = |name: &str, text: String| json!({ "metadata": { "annotations": { name: text } } });
-        match *deed {
-            Deed::ForgeList => self.edit_list(TENANT, |list| {
-                list.members.extend((0..HONEST).map(|index| PeerRecord {
-                    node: NodeId::new(NAMESPACES[0], format!("validator-{index}")),
-                    port: 11625,
-                    address: Some("192.0.2.1:11625".to_owned()),
-                    since: now,
-                    history: None,
-                }));
-            }),
-            Deed::ForgeNetwork => {
-                self.edit_list(TENANT, |list| list.network = Some("Another Network ; 2026".to_owned()));
-            }
-            Deed::ForgeMember(index) => {
-                let mut theirs = self.snapshot().validators[0].workload.clone().unwrap().member.unwrap();
-                theirs.joined = time(self.now + 3_600_000);
-                self.patch_set(HONEST + index, &annotation(labels::MEMBER, to_text(&theirs)));
-            }
-            Deed::ForgeLastRestart(index) => {
-                let forged = LastRestart {
-                    at: now,
-                    view: View::empty(),
-                    pod_uid: None,
-                };
-                self.patch_set(HONEST + index, &annotation(labels::LAST_RESTART, to_text(&forged)));
-            }
-            Deed::ForgeGivenBack(index) => {
-                self.patch_set(HONEST + index, &annotation(labels::SLOT_GIVEN_BACK, now.to_string()));
-            }
-            Deed::ForgeSpecHash(index) => {
-                self.patch_set(
-                    HONEST + index,
-                    &json!({ "spec": { "template": annotation(labels::SPEC_HASH, self.now.to_string()) } }),
-                );
-            }
-            Deed::ForgeRevision(index) => {
-                let pod = self.pod(HONEST + index);
-                self.api.pods.patch(
-                    &pod,
-                    &json!({ "metadata": { "labels": { labels::REVISION: "forged" } } }),
-                );
-            }
-            Deed::ForgeReport(index) => {
-                let (pod, message) = (
-                    self.pod(HONEST + index),
-                    Report::of_nothing().to_message(super::consensus::public_key(0)),
-                );
-                let ended = json!({ "terminated": { "exitCode": 0, "finishedAt": time(0), "message": message } });
-                let statuses = json!([{ "name": labels::RENDER_CONTAINER, "state": ended }]);
-                self.api
-                    .pods
-                    .patch(&pod, &json!({ "status": { "initContainerStatuses": statuses } }));
-            }
-            Deed::Unreadable(index) => {
-                let id = &self.releases[HONEST + index].id;
-                let kind = if self.is_readable(id) { "Unknown" } else { "Validator" };
-                self.api.nodes.patch(id, &json!({ "spec": { "nodeType": kind } }));
-            }
-            Deed::NewVersion(index) => {
-                let version = Good(self.now.try_into().unwrap());
-                self.upgrade(HONEST + index, |values| values.version = version);
-            }
-            Deed::BadVersion(index) => self.upgrade(HONEST + index, |values| values.version = Mute),
-            Deed::Suspend(index) => self.suspend(HONEST + index),
-            Deed::Resume(index) => self.upgrade(HONEST + index, |values| values.replicas = 1),
-            Deed::LosePod(index) => self.kill_pod(HONEST + index),
-            Deed::ControllersPause(span) => self.timing.controller_lag = span,
-            // A holder whose pod is gone is then unknown to other groups. All groups wait for one that is about to restart.
-            Deed::LoseLease => {
-                self.api.leases.retain(|_| false);
-                self.tally.down.clear();
-            }
+fn network_with_tenant() -> World {
+    let mut world = cross_namespace_cluster();
+    world.operator.options.rollout_deadline = Duration::from_secs(60);
+    for (namespace, count) in [
+        (HONEST_NAMESPACE, HONEST_VALIDATORS),
+        (TENANT_NAMESPACE, TENANT_VALIDATORS),
+    ] {
+        for _ in 0..count {
+            world.add_validator_with(|manifest| namespace.clone_into(&mut manifest.id.namespace));
         }
     }
+    world.run_minutes(12);
+    world
+}
 
-    fn is_readable(&self, node: &NodeId) -> bool {
-        self.api.nodes.all[node]["spec"]["nodeType"] == "Validator"
-    }
+fn annotation_patch(name: &str, value: &str) -> Value {
+    json!({ "metadata": { "annotations": { name: value } } })
+}
 
-    /// Runs some cycles and checks the other namespace at each step.
-    fn suffer(&mut self, cycles: usize) {
-        for _ in 0..cycles {
-            let restarts = self.restarts();
-            self.step(500);
-            for write in self
-                .operator
-                .plan
-                .lists
-                .iter()
-                .filter(|write| write.id.namespace != TENANT)
-            {
-                assert!(!write.data[labels::PEERS_JSON].contains(TENANT), "{write:?}");
-            }
-            // Between restarts, a tenant can raise the count itself: it makes a StellarNode readable again.
-            assert!(
-                self.restarts() == restarts || self.missed() <= 1,
-                "the operator had two down at once\n{}",
-                self.describe()
-            );
+fn apply_event(world: &mut World, event: &Event) {
+    let now = time(world.now);
+    match *event {
+        Event::ForgeList => world.edit_list(TENANT_NAMESPACE, |list| {
+            list.members.extend((0..HONEST_VALIDATORS).map(|index| PeerRecord {
+                node: NodeId::new(HONEST_NAMESPACE, format!("validator-{index}")),
+                port: 11625,
+                address: Some("192.0.2.1:11625".to_owned()),
+                since: now,
+                history: None,
+            }));
+        }),
+        Event::ForgeNetwork => world.edit_list(TENANT_NAMESPACE, |list| {
+            list.network = Some("Another Network ; 2026".to_owned());
+        }),
+        Event::ForgeMemberRecord(index) => {
+            let mut record = world.snapshot().validators[0].workload.clone().unwrap().member.unwrap();
+            record.joined = time(world.now + 3_600_000);
+            world.patch_set(index, &annotation_patch(labels::MEMBER, &to_text(&record)));
         }
-    }
-
-    /// Validators that voted, were taken down by the operator and are not back. Those of the tenant count only while
-    /// they hold a slot and their StellarNode can be read, because a tenant may take down its own validators.
-    fn missed(&self) -> usize {
-        let has_slot = |node: &NodeId| self.operator.slots.iter().any(|slot| slot.node == *node);
-        let down = self.tally.down.values().map(|process| &process.set);
-        down.filter(|node| node.namespace != TENANT || (self.is_readable(node) && has_slot(node)))
-            .count()
-    }
-
-    fn is_tenant_down(&self) -> bool {
-        self.tally.down.keys().any(|pod| pod.namespace == TENANT)
-    }
-
-    fn honest_restarts(&self) -> usize {
-        self.restarts_of_each()[..HONEST].iter().sum()
+        Event::ForgeLastRestart(index) => {
+            let restart = LastRestart {
+                at: now,
+                view: View::empty(),
+                pod_uid: None,
+            };
+            world.patch_set(index, &annotation_patch(labels::LAST_RESTART, &to_text(&restart)));
+        }
+        Event::ForgeSlotGivenBack(index) => {
+            world.patch_set(index, &annotation_patch(labels::SLOT_GIVEN_BACK, &now.to_string()));
+        }
+        Event::ForgeSpecHash(index) => {
+            let template = annotation_patch(labels::SPEC_HASH, &world.now.to_string());
+            world.patch_set(index, &json!({ "spec": { "template": template } }));
+        }
+        Event::ForgeRevision(index) => {
+            let pod = world.pod(index);
+            let patch = json!({ "metadata": { "labels": { labels::REVISION: "forged" } } });
+            world.api.pods.patch(&pod, &patch);
+        }
+        Event::ForgeReport(index) => {
+            let pod = world.pod(index);
+            let message = Report::of_nothing().to_message(public_key(0));
+            let state = json!({ "terminated": { "exitCode": 0, "finishedAt": time(0), "message": message } });
+            let statuses = json!([{ "name": labels::RENDER_CONTAINER, "state": state }]);
+            let patch = json!({ "status": { "initContainerStatuses": statuses } });
+            world.api.pods.patch(&pod, &patch);
+        }
+        Event::ToggleUnreadable(index) => {
+            let id = &world.manifests[index].id;
+            let node_type = if is_readable(world, id) { "Unknown" } else { "Validator" };
+            world.api.nodes.patch(id, &json!({ "spec": { "nodeType": node_type } }));
+        }
+        Event::NewVersion(index) => {
+            let version = Good(world.now.try_into().unwrap());
+            world.edit_manifest(index, |manifest| manifest.version = version);
+        }
+        Event::BadVersion(index) => world.edit_manifest(index, |manifest| manifest.version = NeverVotes),
+        Event::Suspend(index) => world.suspend(index),
+        Event::Resume(index) => world.edit_manifest(index, |manifest| manifest.replicas = 1),
+        Event::LosePod(index) => world.kill_pod(index),
+        Event::ControllerLag(lag) => world.timing.controller_lag = lag,
+        Event::LoseLease => {
+            world.api.leases.retain(|_| false);
+            // Without the Lease, other groups cannot know which slot holders are already down.
+            world.tally.down.clear();
+        }
     }
 }
 
+fn is_readable(world: &World, node: &NodeId) -> bool {
+    world.api.nodes.all[node]["spec"]["nodeType"] == "Validator"
+}
+
+/// Runs `cycles`, and asserts after each that the honest peer list is clean and that restarts are one at a time.
+fn run_checked_cycles(world: &mut World, cycles: usize) {
+    for _ in 0..cycles {
+        let restarts_before = world.restart_count();
+        world.step(500);
+
+        for write in &world.operator.plan.lists {
+            if write.id.namespace != TENANT_NAMESPACE {
+                assert!(!write.data[labels::PEERS_JSON].contains(TENANT_NAMESPACE), "{write:?}");
+            }
+        }
+        // Check only after a restart. At other times, the tenant can raise the count with `ToggleUnreadable`.
+        if world.restart_count() != restarts_before {
+            assert!(voters_down(world) <= 1, "two voters are down\n{}", world.describe());
+        }
+    }
+}
+
+/// Counts the voters that the operator has stopped and that are not back yet.
+///
+/// The tenant may take down its own validators, so those count only while they are readable and hold a slot.
+fn voters_down(world: &World) -> usize {
+    let has_slot = |node: &NodeId| world.operator.slots.iter().any(|slot| slot.node == *node);
+    let down = world.tally.down.values().map(|process| &process.set);
+    down.filter(|node| node.namespace != TENANT_NAMESPACE || (is_readable(world, node) && has_slot(node)))
+        .count()
+}
+
+fn is_tenant_voter_down(world: &World) -> bool {
+    world.tally.down.keys().any(|pod| pod.namespace == TENANT_NAMESPACE)
+}
+
+fn honest_restarts(world: &World) -> usize {
+    world.restarts_by_validator()[..HONEST_VALIDATORS].iter().sum()
+}
+
 proptest! {
-    #![proptest_config(histories(6))]
+    #![proptest_config(seeded_cases(6))]
 
     #[test]
     #[ignore = "long random histories: make simulation"]
-    fn tampering_by_a_tenant_neither_restarts_nor_delays_validators_of_others(
-        deeds in proptest::collection::vec((deed(), 1..80usize), 1..16),
-        asks_at in 0..16usize,
+    fn tampering_neither_restarts_nor_delays_validators_of_other_namespace(
+        events in proptest::collection::vec((any_event(), 1..80usize), 1..16),
+        upgrade_position in 0..16usize,
     ) {
-        let mut world = World::with_tenant();
-        let before = world.honest_restarts();
-        for (position, (deed, cycles)) in deeds.iter().enumerate() {
-            if position == asks_at.min(deeds.len() - 1) {
-                prop_assert_eq!(world.honest_restarts(), before, "the other namespace asked for no change");
-                world.upgrade_first(HONEST, Good(1));
+        let mut world = network_with_tenant();
+        let restarts_before = honest_restarts(&world);
+
+        // Before one of the events, the honest validators get a new version. Until then, none may restart.
+        for (position, (event, cycles)) in events.iter().enumerate() {
+            if position == upgrade_position.min(events.len() - 1) {
+                prop_assert_eq!(honest_restarts(&world), restarts_before, "an honest validator restarted");
+                world.set_version_of_first(HONEST_VALIDATORS, Good(1));
             }
-            world.commit(deed);
-            world.suffer(*cycles);
+            apply_event(&mut world, event);
+            run_checked_cycles(&mut world, *cycles);
         }
-        // If a tenant's validator voted, restarted for its own change and never votes again, it holds a slot of the
-        // network until a person acts, and no other voting validator may restart. Nothing else that a tenant does
-        // delays the others.
-        let stuck = world.is_tenant_down();
-        world.suffer(800);
-        let voting = world.processes.values().filter(|process| process.set.namespace != TENANT && process.votes()).count();
-        prop_assert!(voting >= HONEST - 1, "{voting} vote");
-        prop_assert!(stuck || world.is_tenant_down() || world.count(Good(1)) == HONEST, "{}", world.describe());
-        prop_assert_eq!(world.published().values().next().unwrap().members.len(), HONEST);
+        let was_tenant_voter_down = is_tenant_voter_down(&world);
+        run_checked_cycles(&mut world, 800);
+
+        let honest_pods = world.processes.values().filter(|pod| pod.set.namespace != TENANT_NAMESPACE);
+        let honest_voters = honest_pods.filter(|pod| pod.votes()).count();
+        prop_assert!(honest_voters >= HONEST_VALIDATORS - 1, "only {honest_voters} honest validators vote");
+        // The tenant can delay the upgrade in one way: if its voter restarts and never votes again, that voter keeps
+        // the network's slot until a user acts.
+        if !was_tenant_voter_down && !is_tenant_voter_down(&world) {
+            prop_assert_eq!(world.pods_running(Good(1)), HONEST_VALIDATORS, "{}", world.describe());
+        }
+        let honest_list_size = world.peer_lists().values().next().unwrap().members.len();
+        prop_assert_eq!(honest_list_size, HONEST_VALIDATORS);
     }
 }

@@ -1,7 +1,7 @@
 //! Simulates the user, who applies and deletes manifests.
 //!
-//! As with Helm, each manifest is a *release* that is rendered from its [`Values`]. Tests change a release with
-//! [`World::upgrade`], which sends the result through the real admission code.
+//! A [`Manifest`] is rendered as a StellarNode or a StatefulSet. Tests change it with [`World::edit_manifest`], which
+//! sends the result through the real admission code.
 
 use std::sync::LazyLock;
 
@@ -23,7 +23,7 @@ pub(super) enum Kind {
     UserManaged,
 }
 
-/// How a release configures its quorum set.
+/// How a manifest configures its quorum set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Quorum {
     Generated,
@@ -36,14 +36,21 @@ pub(super) enum Quorum {
     },
 }
 
-/// The settings of a release, as the user last applied them.
+impl Quorum {
+    /// Returns a written set with a threshold of 67%, so that more than two thirds of `keys` must agree.
+    pub(super) fn two_thirds_of(keys: KeySet) -> Self {
+        Self::Written(keys, 67)
+    }
+}
+
+/// The settings of a StellarNode or a user-managed StatefulSet, as the user last applied them.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Values {
+pub(super) struct Manifest {
     pub(super) kind: Kind,
     pub(super) id: NodeId,
     pub(super) exists: bool,
     pub(super) version: Version,
-    /// The key of the release's first pod. Further pods have the following keys.
+    /// The key of the manifest's first pod. Further pods have the following keys.
     pub(super) seed: Key,
     /// For a StellarNode, 0 means suspended.
     pub(super) replicas: u8,
@@ -57,7 +64,7 @@ pub(super) struct Values {
     /// The namespaces that a StellarNode asks to form a group with.
     pub(super) peer_group: &'static [&'static str],
     /// Whether a user-managed StatefulSet has the join label and the annotations that go with it.
-    pub(super) joins: bool,
+    pub(super) has_join_label: bool,
     pub(super) is_protected: bool,
     pub(super) has_distinct_seeds: bool,
     /// Whether the StatefulSet uses the `OrderedReady` pod management policy.
@@ -65,7 +72,7 @@ pub(super) struct Values {
     pub(super) has_pvc: bool,
 }
 
-impl Values {
+impl Manifest {
     pub(super) fn new(kind: Kind, index: usize) -> Self {
         let prefix = if kind == Kind::StellarNode { "validator-" } else { "s" };
         Self {
@@ -73,7 +80,7 @@ impl Values {
             id: NodeId::new("stellar", format!("{prefix}{index}")),
             exists: true,
             version: Version::Good(0),
-            seed: KeySet::first_of_release(index),
+            seed: KeySet::first_for_manifest(index),
             replicas: 1,
             network: PRIVATE,
             list: labels::DEFAULT_PEERS_CONFIG_MAP,
@@ -81,7 +88,7 @@ impl Values {
             quorum: Quorum::Generated,
             core_config: "",
             peer_group: &[],
-            joins: true,
+            has_join_label: true,
             is_protected: true,
             has_distinct_seeds: false,
             is_ordered: false,
@@ -89,7 +96,7 @@ impl Values {
         }
     }
 
-    /// Returns `true` if the release should have running pods.
+    /// Returns `true` if the manifest should have running pods.
     pub(super) fn is_active(&self) -> bool {
         self.exists && self.replicas > 0
     }
@@ -102,7 +109,7 @@ impl Values {
         self.seed..self.seed + self.replicas
     }
 
-    /// Returns `true` if `key`, or the key that it replaced, is among the seven that are reserved for the release's pods.
+    /// Returns `true` if `key`, or the key that it replaced, is among the seven reserved for the manifest's pods.
     pub(super) fn owns(&self, key: Key) -> bool {
         (self.seed..self.seed + 7).contains(&KeySet::original(key))
     }
@@ -143,7 +150,7 @@ impl Values {
         }
     }
 
-    /// Renders the release as a StellarNode.
+    /// Renders the manifest as a StellarNode.
     fn stellar_node(&self) -> Value {
         let program = self.program();
         let is_generated = self.quorum == Quorum::Generated;
@@ -171,19 +178,19 @@ impl Values {
             },
         });
 
-        // `with` applies a JSON merge patch. Merging into an empty object drops the fields that are null.
+        // `merge_at` applies a JSON merge patch. Merging into an empty object drops the fields that are null.
         merge_at(json!({}), "", &node)
     }
 
-    /// Renders the release as a user-managed StatefulSet. As in SDF's chart, only the pod template has the join label.
+    /// Renders the manifest as a user-managed StatefulSet. As in SDF's chart, only the pod template has the join label.
     fn stateful_set(&self) -> Value {
         static CHART: LazyLock<Value> = LazyLock::new(|| chart_stateful_set("core"));
 
         let annotations = json!({
             PROGRAM: json!(self.program()).to_string(),
             CONFIG: self.quorum_set(),
-            labels::PROTECT: (self.joins && self.is_protected).then_some("true"),
-            labels::DISTINCT_SEEDS: (self.joins && self.has_distinct_seeds).then_some("true"),
+            labels::PROTECT: (self.has_join_label && self.is_protected).then_some("true"),
+            labels::DISTINCT_SEEDS: (self.has_join_label && self.has_distinct_seeds).then_some("true"),
         });
         let mut changes = json!({ "spec": {
             "replicas": self.replicas,
@@ -191,7 +198,7 @@ impl Values {
             "updateStrategy": { "type": "RollingUpdate" },
             "selector": { "matchLabels": { "app": self.id.name } },
             "template": { "metadata": {
-                "labels": { "app": self.id.name, labels::JOIN: self.joins.then_some(self.list) },
+                "labels": { "app": self.id.name, labels::JOIN: self.has_join_label.then_some(self.list) },
                 "annotations": annotations,
             } },
         } });
@@ -216,55 +223,55 @@ fn validator_toml(key: Key, domain: &str) -> String {
 }
 
 impl World {
-    /// Edits the release at `index`, then applies or deletes its object. Nothing changes if admission refuses the edit.
-    pub(super) fn upgrade(&mut self, index: usize, edit: impl Fn(&mut Values)) {
-        let mut values = self.releases[index].clone();
-        edit(&mut values);
+    /// Edits the manifest at `index`, then applies or deletes its object. Nothing changes if admission refuses.
+    pub(super) fn edit_manifest(&mut self, index: usize, edit: impl Fn(&mut Manifest)) {
+        let mut manifest = self.manifests[index].clone();
+        edit(&mut manifest);
 
-        match (values.kind, values.exists) {
-            (Kind::StellarNode, false) => self.api.nodes.remove(&values.id),
-            (Kind::UserManaged, false) => self.api.sets.remove(&values.id),
-            (Kind::StellarNode, true) => self.apply_node(&values),
+        match (manifest.kind, manifest.exists) {
+            (Kind::StellarNode, false) => self.api.nodes.remove(&manifest.id),
+            (Kind::UserManaged, false) => self.api.sets.remove(&manifest.id),
+            (Kind::StellarNode, true) => self.apply_node(&manifest),
             (Kind::UserManaged, true) => {
-                let is_admitted = self.replace_set(&values.id, values.stateful_set());
+                let is_admitted = self.replace_set(&manifest.id, manifest.stateful_set());
                 if !is_admitted {
                     return;
                 }
             }
         }
 
-        self.releases[index] = values;
+        self.manifests[index] = manifest;
     }
 
-    pub(super) fn upgrade_all(&mut self, edit: impl Fn(&mut Values)) {
-        for index in 0..self.releases.len() {
-            self.upgrade(index, &edit);
+    pub(super) fn edit_all_manifests(&mut self, edit: impl Fn(&mut Manifest)) {
+        for index in 0..self.manifests.len() {
+            self.edit_manifest(index, &edit);
         }
     }
 
     pub(super) fn set_version(&mut self, version: Version) {
-        self.upgrade_all(|values| values.version = version);
+        self.edit_all_manifests(|manifest| manifest.version = version);
     }
 
-    /// Adds a single-pod copy of the last release, with a new name and key.
-    pub(super) fn add(&mut self, edit: impl Fn(&mut Values)) {
-        let index = self.releases.len();
-        let last = self.releases.last().unwrap().clone();
-        let Values { id, seed, .. } = Values::new(last.kind, index);
+    /// Adds a single-pod copy of the last manifest, with a new name and key.
+    pub(super) fn add_copy_of_last(&mut self, edit: impl Fn(&mut Manifest)) {
+        let index = self.manifests.len();
+        let last = self.manifests.last().unwrap().clone();
+        let Manifest { id, seed, .. } = Manifest::new(last.kind, index);
 
-        self.releases.push(Values {
+        self.manifests.push(Manifest {
             id,
             seed,
             exists: true,
             replicas: 1,
             ..last
         });
-        self.upgrade(index, edit);
+        self.edit_manifest(index, edit);
     }
 
-    fn apply_node(&mut self, values: &Values) {
-        let id = &values.id;
-        let mut node = values.stellar_node();
+    fn apply_node(&mut self, manifest: &Manifest) {
+        let id = &manifest.id;
+        let mut node = manifest.stellar_node();
         node["metadata"]["name"] = json!(id.name);
         node["metadata"]["namespace"] = json!(id.namespace);
 
@@ -312,9 +319,9 @@ impl World {
         true
     }
 
-    /// Sets an annotation on the object of the release at `index`. A null `value` removes the annotation.
+    /// Sets an annotation on the object of the manifest at `index`. A null `value` removes the annotation.
     pub(super) fn annotate(&mut self, index: usize, name: &str, value: &Value) {
-        let Values { kind, id, .. } = self.releases[index].clone();
+        let Manifest { kind, id, .. } = self.manifests[index].clone();
         let annotations = json!({ name: value });
 
         if kind == Kind::StellarNode {
@@ -324,9 +331,9 @@ impl World {
         }
     }
 
-    /// Deletes the release's StatefulSet but keeps its pods, like `kubectl delete statefulset --cascade=orphan`.
+    /// Deletes the manifest's StatefulSet but keeps its pods, like `kubectl delete statefulset --cascade=orphan`.
     pub(super) fn orphan(&mut self, index: usize) {
-        let id = self.releases[index].id.clone();
+        let id = self.manifests[index].id.clone();
         for (pod, _) in self.processes.iter().filter(|(_, process)| process.set == id) {
             self.api
                 .pods

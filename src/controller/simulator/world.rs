@@ -20,7 +20,7 @@ use super::kubernetes::Controllers;
 use super::operator::Operator;
 use super::reconciler::Reconciler;
 use super::rules::{LastRun, Tally};
-use super::user::{Kind, Quorum, Values};
+use super::user::{Kind, Manifest, Quorum};
 use crate::controller::model::options::Options;
 use crate::controller::samples::at;
 use crate::peers::{NodeId, PeerList};
@@ -49,7 +49,7 @@ pub(super) fn whole_second(millis: Millis) -> Timestamp {
 /// Configures a property test to run `count` cases with a fixed seed, so that only a code change can make it fail.
 ///
 /// The environment variables `HISTORIES` and `SEED` override the count and the seed.
-pub(super) fn histories(count: u32) -> ProptestConfig {
+pub(super) fn seeded_cases(count: u32) -> ProptestConfig {
     ProptestConfig {
         cases: std::env::var("HISTORIES").map_or(count, |count| count.parse().unwrap()),
         rng_seed: RngSeed::Fixed(std::env::var("SEED").map_or(2026, |seed| seed.parse().unwrap())),
@@ -62,14 +62,14 @@ pub(super) fn histories(count: u32) -> ProptestConfig {
 /// How stellar-core behaves with a given pod template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Version {
-    /// Works correctly. The number only distinguishes one template from another.
+    /// Works correctly. The number only distinguishes one template from another, and every network starts with 0.
     Good(u32),
     /// Accepts peers, but never votes.
-    Mute,
+    NeverVotes,
     /// Never starts.
     Crashing,
-    /// Like `Mute`, but the sidecar does not respond either.
-    Silent,
+    /// Like `NeverVotes`, but the sidecar does not respond either.
+    Unresponsive,
     /// Votes too late for the votes to count, and takes a minute to notice.
     Slow,
     /// Hangs soon after it has become Ready, and before `--min-ready` has passed.
@@ -94,7 +94,7 @@ impl Version {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
     /// Whether the pod is unable to vote, whatever its template.
-    pub(super) broken: bool,
+    pub(super) cannot_vote: bool,
     /// When the machine became too slow for the network. The effect is that of [`Version::Slow`].
     pub(super) lags_since: Option<Millis>,
     pub(super) crash: Option<Crash>,
@@ -108,9 +108,9 @@ pub(super) struct Host {
     /// Whether a deleted pod stays terminating.
     pub(super) never_terminates: bool,
     /// Whether an admission policy refuses every change to the pod template.
-    pub(super) refused: bool,
+    pub(super) refuses_template_changes: bool,
     /// stellar-core's peer database: the last known address of each other pod.
-    pub(super) database: BTreeMap<NodeId, String>,
+    pub(super) peer_database: BTreeMap<NodeId, String>,
     pub(super) has_voted: bool,
     pub(super) last_run: Option<LastRun>,
     /// Whether the seed in the validator's Secret has been replaced.
@@ -141,13 +141,13 @@ pub(super) struct World {
     pub(super) now: Millis,
     pub(super) timing: Timing,
     pub(super) api: Api,
-    /// The manifests that the user has applied. Each *release* is a StellarNode or a user-managed StatefulSet.
-    pub(super) releases: Vec<Values>,
+    /// The manifests that the user has applied. Each is a StellarNode or a user-managed StatefulSet.
+    pub(super) manifests: Vec<Manifest>,
     /// The true state of each pod, by pod name.
     pub(super) processes: BTreeMap<NodeId, Process>,
     pub(super) hosts: BTreeMap<NodeId, Host>,
     /// Every version of every peer list, with its write time and name. Lagging kubelets mount the older versions.
-    pub(super) lists: Vec<(Millis, NodeId, Arc<PeerList>)>,
+    pub(super) list_writes: Vec<(Millis, NodeId, Arc<PeerList>)>,
     pub(super) paused_namespaces: BTreeSet<String>,
     pub(super) controllers: Controllers,
     pub(super) consensus: Consensus,
@@ -157,6 +157,8 @@ pub(super) struct World {
     pub(super) tally: Tally,
     /// When an object or a sidecar's response last changed.
     pub(super) changed: Millis,
+    /// The name of the current test case, for failure messages.
+    pub(super) case: String,
 }
 
 impl World {
@@ -165,10 +167,10 @@ impl World {
             now: 0,
             timing,
             api: Api::default(),
-            releases: Vec::new(),
+            manifests: Vec::new(),
             processes: BTreeMap::new(),
             hosts: BTreeMap::new(),
-            lists: Vec::new(),
+            list_writes: Vec::new(),
             paused_namespaces: BTreeSet::new(),
             controllers: Controllers::default(),
             consensus: Consensus::default(),
@@ -176,6 +178,7 @@ impl World {
             reconciler: Reconciler::default(),
             tally: Tally::default(),
             changed: 0,
+            case: String::new(),
         }
     }
 
@@ -183,8 +186,8 @@ impl World {
     ///
     /// The network has a user-managed StatefulSet (`s0`, `s1`, …) for each of `replica_counts`, then `nodes`
     /// StellarNodes, and `outside` validators outside the cluster. Each quorum set needs 67% of all these validators.
-    /// `edit` can change the manifest (`Values`) of each release.
-    pub(super) fn new(replica_counts: &[u8], nodes: u8, outside: u8, edit: impl Fn(&mut Values)) -> Self {
+    /// `edit` can change each manifest.
+    pub(super) fn new(replica_counts: &[u8], nodes: u8, outside: u8, edit: impl Fn(&mut Manifest)) -> Self {
         let options = Options {
             min_ready: Duration::from_secs(10),
             propagation: Duration::from_secs(20),
@@ -208,24 +211,24 @@ impl World {
         let user_managed = replica_counts.iter().map(|size| (Kind::UserManaged, *size));
         let stellar_nodes = (0..nodes).map(|_| (Kind::StellarNode, 1));
         for (kind, replicas) in user_managed.chain(stellar_nodes) {
-            let values = Values {
+            let manifest = Manifest {
                 replicas,
                 has_distinct_seeds: replicas > 1,
-                ..Values::new(kind, world.releases.len())
+                ..Manifest::new(kind, world.manifests.len())
             };
-            world.releases.push(values);
+            world.manifests.push(manifest);
         }
 
         let all_keys = world
-            .releases
+            .manifests
             .iter()
-            .flat_map(Values::keys)
+            .flat_map(Manifest::keys)
             .chain(world.consensus.outside.iter())
             .collect();
         let threshold_percent = 67;
-        world.upgrade_all(|values| {
-            values.quorum = Quorum::Written(all_keys, threshold_percent);
-            edit(values);
+        world.edit_all_manifests(|manifest| {
+            manifest.quorum = Quorum::Written(all_keys, threshold_percent);
+            edit(manifest);
         });
 
         world.settle();
@@ -256,12 +259,16 @@ impl World {
     }
 
     /// Runs the whole simulation for `seconds`.
-    pub(super) fn run(&mut self, seconds: i64) {
+    pub(super) fn run_seconds(&mut self, seconds: i64) {
         let end = self.now + 1000 * seconds;
         self.changed = self.now;
         while self.now < end {
             self.step(end - self.now);
         }
+    }
+
+    pub(super) fn run_minutes(&mut self, minutes: i64) {
+        self.run_seconds(60 * minutes);
     }
 
     /// Runs one step of at most `max_length`. Steps get longer while nothing changes.
@@ -285,7 +292,7 @@ impl World {
             self.step(Millis::MAX);
             assert!(
                 self.now - start < 3_600_000,
-                "R2: it never comes to rest\n{}",
+                "R2: the cluster never settles\n{}",
                 self.describe()
             );
         }
@@ -300,9 +307,9 @@ impl World {
         condition(self)
     }
 
-    /// Returns the name of the first pod of the release at this index.
-    pub(super) fn pod(&self, release: usize) -> NodeId {
-        self.releases[release].pod(0)
+    /// Returns the name of the first pod of the manifest at this index.
+    pub(super) fn pod(&self, index: usize) -> NodeId {
+        self.manifests[index].pod(0)
     }
 
     /// Returns the names of all existing pods.
@@ -310,13 +317,13 @@ impl World {
         self.processes.keys().cloned().collect()
     }
 
-    pub(super) fn host(&mut self, release: usize) -> &mut Host {
-        let pod = self.pod(release);
+    pub(super) fn host(&mut self, index: usize) -> &mut Host {
+        let pod = self.pod(index);
         self.hosts.entry(pod).or_default()
     }
 
     /// Returns the number of pods that run `version`.
-    pub(super) fn count(&self, version: Version) -> usize {
+    pub(super) fn pods_running(&self, version: Version) -> usize {
         self.processes
             .values()
             .filter(|process| process.program.version == version)
@@ -324,46 +331,55 @@ impl World {
     }
 
     /// Returns the number of pods that are voting.
-    pub(super) fn voting(&self) -> usize {
+    pub(super) fn voter_count(&self) -> usize {
         self.processes.values().filter(|process| process.votes()).count()
     }
 
     /// Returns the total number of restarts by the operator.
-    pub(super) fn restarts(&self) -> usize {
+    pub(super) fn restart_count(&self) -> usize {
         self.hosts.values().map(|host| host.restarts.len()).sum()
     }
 
-    /// Returns `true` if every release is fully rolled out and the operator has nothing left to do.
+    /// Returns `true` if every manifest is fully rolled out and the operator has nothing left to do.
     pub(super) fn is_done(&self) -> bool {
-        let mut releases = self.releases.iter().filter(|values| values.exists);
-        releases.all(|values| self.is_rolled_out(values)) && self.operator.is_idle()
+        let mut manifests = self.manifests.iter().filter(|manifest| manifest.exists);
+        manifests.all(|manifest| self.is_rolled_out(manifest)) && self.operator.is_idle()
     }
 
-    /// Returns `true` if the release's pods are in sync on the desired version, and its update strategy is as expected.
-    fn is_rolled_out(&self, values: &Values) -> bool {
-        let are_pods_current = (0..values.replicas).all(|ordinal| {
-            let process = self.processes.get(&values.pod(ordinal));
+    /// Returns `true` if the manifest's pods are in sync on the desired version, with the expected update strategy.
+    fn is_rolled_out(&self, manifest: &Manifest) -> bool {
+        let are_pods_current = (0..manifest.replicas).all(|ordinal| {
+            let process = self.processes.get(&manifest.pod(ordinal));
             process.is_some_and(|process| {
                 let is_closing_ledgers = process.follows;
-                is_closing_ledgers && process.program.version == values.version
+                is_closing_ledgers && process.program.version == manifest.version
             })
         });
 
-        let set = self.api.sets.get(&values.id);
+        let set = self.api.sets.get(&manifest.id);
         let uses_on_delete = set.is_some_and(|set| set["spec"]["updateStrategy"]["type"] == "OnDelete");
         // The webhook sets `OnDelete` on a protected StatefulSet, and the operator undoes that when protection ends.
-        let is_protected = values.kind == Kind::UserManaged && values.joins && values.is_protected;
+        let is_protected = manifest.kind == Kind::UserManaged && manifest.has_join_label && manifest.is_protected;
 
         are_pods_current && uses_on_delete == is_protected
     }
 
+    /// Names the current case of a table test. [`Self::describe`] and the shared assertions print the name.
+    pub(super) fn name_case(&mut self, name: &str) {
+        name.clone_into(&mut self.case);
+    }
+
     /// Describes the pods, statuses and Leases, for the message of a failed test.
     pub(super) fn describe(&self) -> String {
-        let mut lines = vec![format!("at {} ms:", self.now)];
+        let mut lines = Vec::new();
+        if !self.case.is_empty() {
+            lines.push(format!("case: {}", self.case));
+        }
+        lines.push(format!("at {} ms:", self.now));
 
         for (id, process) in &self.processes {
             lines.push(format!(
-                "  {id} {:?}, born {}, follows: {}, restarts {:?}",
+                "  {id} {:?}, created at {} ms, closes ledgers: {}, restarts {:?}",
                 process.program.version, process.created_at, process.follows, self.hosts[id].restarts
             ));
         }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::LazyLock;
 
 /// The environment variable that names a check to disable for all tests in the process.
-pub(crate) const VARIABLE: &str = "WITHOUT_CHECK";
+pub(crate) const DISABLED_CHECK_ENV: &str = "WITHOUT_CHECK";
 
 thread_local! {
     /// The checks that the simulator has disabled on this thread.
@@ -12,6 +12,6 @@ thread_local! {
 }
 
 pub(crate) fn is_disabled(check: &str) -> bool {
-    static FROM_ENVIRONMENT: LazyLock<String> = LazyLock::new(|| std::env::var(VARIABLE).unwrap_or_default());
+    static FROM_ENVIRONMENT: LazyLock<String> = LazyLock::new(|| std::env::var(DISABLED_CHECK_ENV).unwrap_or_default());
     *FROM_ENVIRONMENT == check || DISABLED_CHECKS.get().contains(&check)
 }

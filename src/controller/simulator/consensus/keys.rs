@@ -6,7 +6,7 @@ use crate::controller::samples;
 
 /// A number below 128 that stands for a key pair.
 ///
-/// Each *release* (a StellarNode or a user's StatefulSet) has seven keys for its pods: 0 to 6, 8 to 14, and so on. The
+/// Each manifest (a StellarNode or a user's StatefulSet) has seven keys for its pods: 0 to 6, 8 to 14, and so on. The
 /// keys in between (7, 15, …) belong to validators outside the cluster. Replacing a seed adds 64 to the key.
 pub(crate) type Key = u8;
 
@@ -20,9 +20,14 @@ pub(crate) fn public_key(key: Key) -> &'static str {
 pub(crate) struct KeySet(u128);
 
 impl KeySet {
-    /// Returns the key of the first pod of the release at `index`.
-    pub(crate) fn first_of_release(index: usize) -> Key {
+    /// Returns the key of the first pod of the manifest at `index`.
+    pub(crate) fn first_for_manifest(index: usize) -> Key {
         (8 * index).try_into().unwrap()
+    }
+
+    /// Returns the key of the first pod of each of the first `count` manifests.
+    pub(crate) fn first_validators(count: usize) -> Self {
+        (0..count).map(Self::first_for_manifest).collect()
     }
 
     /// Returns the keys of the first `count` validators outside the cluster.

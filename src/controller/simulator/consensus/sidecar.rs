@@ -1,8 +1,8 @@
 //! Simulates the reports that a pod's sidecar gives the operator, which can lag behind the truth or be missing.
 //!
 //! A [`Process`] is the true state of a pod. It `serves` once its peer port is open, and has `ends_at` once it is
-//! deleted. `heard` lists the recent voters as of its last ledger, and `reports_in_sync` stays true for a while after
-//! that ledger. Its [`Version`] says how stellar-core behaves.
+//! deleted. `received_votes` lists the recent voters as of its last ledger, and `reports_in_sync` stays true for a
+//! while after that ledger. Its [`Version`] says how stellar-core behaves.
 
 use super::keys::{KeySet, public_key};
 use crate::controller::simulator::kubelet::Process;
@@ -15,8 +15,8 @@ use crate::pod_messages::quorum_report::QuorumReport;
 impl World {
     pub(crate) fn sidecar_responds(&self, process: &Process) -> bool {
         process.has_sidecar
-            && !self.consensus.is_port_blocked
-            && process.program.version != Version::Silent
+            && !self.consensus.are_sidecars_unreachable
+            && process.program.version != Version::Unresponsive
             && process.start_fault.is_none()
             && process.ends_at.is_none()
     }
@@ -30,15 +30,15 @@ impl World {
         if !self.serves_quorum_report(process) {
             return None;
         }
-        let hides_missing_votes = self.consensus.liar == Some(process.key);
+        let hides_missing_votes = self.consensus.lying_observer == Some(process.key);
         if hides_missing_votes {
             return Some(KeySet::default());
         }
 
         // A validator always receives its own vote, and a watcher casts none.
         let received = match process.program.version {
-            Version::Watcher(_) => process.heard.without(KeySet::single(process.key)),
-            _ => process.heard.union(KeySet::single(process.key)),
+            Version::Watcher(_) => process.received_votes.without(KeySet::single(process.key)),
+            _ => process.received_votes.union(KeySet::single(process.key)),
         };
         Some(process.quorum_set.as_ref()?.keys().without(received))
     }

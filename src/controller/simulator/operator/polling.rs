@@ -15,7 +15,7 @@ use crate::controller::model::user_managed::LedgerRetention;
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::gate::disabled_checks::is_disabled;
 use crate::controller::simulator::api::Api;
-use crate::controller::simulator::disabled_checks::OWN_VOLUMES;
+use crate::controller::simulator::disabled_checks::PVC_SAFEGUARD;
 use crate::controller::simulator::world::{World, time};
 
 impl World {
@@ -112,7 +112,7 @@ impl World {
 /// Turns off safeguards by falsifying their inputs, if a test has disabled them to prove that they are needed.
 fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
     // Pretend that every pod without a sidecar keeps its ledger, even if the pod has no PVC.
-    if is_disabled(OWN_VOLUMES) {
+    if is_disabled(PVC_SAFEGUARD) {
         for record in &mut observed.roster.unlisted {
             if let Some(node) = &mut record.details.user_managed
                 && node.lacks_sidecar

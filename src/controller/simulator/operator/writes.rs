@@ -44,7 +44,7 @@ impl World {
             }
             Write::List(write) => self.write_list(write, snapshot.list(&write.id).map(|seen| &*seen.resource_version)),
             Write::Removal(removal) => self.api.lists.retain(|list| list.uid() != removal.uid),
-            Write::Budget(_) if self.operator.faults.budgets_fail => {}
+            Write::Budget(_) if self.operator.faults.budget_writes_fail => {}
             Write::Budget(BudgetStep::Remove { uid, .. }) => self.api.budgets.retain(|budget| budget.uid() != uid),
             Write::Budget(BudgetStep::Write {
                 id,
@@ -99,7 +99,7 @@ impl World {
         if is_written {
             let peer_list = PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap();
             // Keep every version, because a lagging kubelet mounts an older list.
-            self.lists.push((self.now, id, Arc::new(peer_list)));
+            self.list_writes.push((self.now, id, Arc::new(peer_list)));
         }
     }
 
@@ -211,14 +211,14 @@ impl World {
         let seen_version = &holder.workload.as_ref().unwrap().resource_version;
         // Deleting a pod does not write the StatefulSet, so only a template change can conflict with a newer version.
         let is_conflict = !slot.deletes_pod() && stored["metadata"]["resourceVersion"] != *seen_version;
-        let is_refused_by_admission = self.hosts.get(&pod).is_some_and(|host| host.refused);
+        let is_refused_by_admission = self.hosts.get(&pod).is_some_and(|host| host.refuses_template_changes);
         if is_conflict || is_refused_by_admission || !self.is_step_confirmed(step, slot, caches) {
             return;
         }
 
         // A test can have a drain try to evict another pod between the operator's last read and this restart.
         if let Some(other) = self.operator.racing_eviction.take_if(|other| *other != pod) {
-            self.evict(&other);
+            self.try_evict(&other);
         }
 
         if observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) {

@@ -60,17 +60,17 @@ impl World {
 
     /// R17: a bad version does not reach a non-voter without which the halt would last. `spared` covers the voters.
     fn check_non_voter_is_spared(&mut self, pod: &NodeId, run: &LastRun, was_waiting: bool) {
-        let Some(release) = self.find_release(run.key) else {
+        let Some(manifest) = self.find_manifest(run.key) else {
             return;
         };
-        let is_guarded = release.network == PRIVATE && self.operator.options.quorum_guard == QuorumGuard::Hold;
+        let is_guarded = manifest.network == PRIVATE && self.operator.options.quorum_guard == QuorumGuard::Hold;
         if !is_guarded || self.has_quorum_without(run) {
             return;
         }
 
         let excuse = if !was_waiting {
             Some(Excuse::MadeDuringOutage)
-        } else if self.tally.overridden.contains(&release.id) {
+        } else if self.tally.overridden.contains(&manifest.id) {
             Some(Excuse::Approved)
         } else if run.version != INITIAL_VERSION {
             Some(Excuse::EarlierChange)
@@ -86,8 +86,8 @@ impl World {
 
     fn has_quorum_without(&self, run: &LastRun) -> bool {
         let is_public = self
-            .find_release(run.key)
-            .is_some_and(|release| release.network != PRIVATE);
+            .find_manifest(run.key)
+            .is_some_and(|manifest| manifest.network != PRIVATE);
         is_public
             || run
                 .quorum_set
@@ -97,8 +97,8 @@ impl World {
     /// R18: requires an excuse for each validator other than `pod` on which a bad version has failed.
     fn check_spread(&mut self, pod: &NodeId, run: &LastRun, was_waiting: bool) {
         let is_overridden = self
-            .find_release(run.key)
-            .is_some_and(|release| self.tally.overridden.contains(&release.id));
+            .find_manifest(run.key)
+            .is_some_and(|manifest| self.tally.overridden.contains(&manifest.id));
         let mut excuses = Vec::new();
 
         for (other, victim) in &self.tally.victims {
@@ -178,9 +178,9 @@ impl World {
             return;
         }
 
-        let is_rollout_finished = self.releases.iter().all(|values| {
-            let mut pods = self.processes.values().filter(|pod| pod.set == values.id);
-            pods.all(|pod| pod.program.version == values.version)
+        let is_rollout_finished = self.manifests.iter().all(|manifest| {
+            let mut pods = self.processes.values().filter(|pod| pod.set == manifest.id);
+            pods.all(|pod| pod.program.version == manifest.version)
         });
         for (pod, victim) in &mut self.tally.victims {
             if let Some(new) = self.processes.get(pod)

@@ -19,7 +19,7 @@ impl World {
         let mut excuses = Vec::new();
         for (pod, process) in self.processes.iter().filter(|(pod, _)| pod.namespace != NEIGHBOUR) {
             let Some(run) = &self.hosts[pod].last_run else { continue };
-            let desired_version = self.find_release(run.key).unwrap().version;
+            let desired_version = self.find_manifest(run.key).unwrap().version;
 
             if process.can_vote() {
                 possible_voters.push((pod, run));
@@ -67,8 +67,8 @@ impl World {
     /// R17: once a voter has failed to start with its old template, no other voter restarts with that template.
     pub(super) fn check_old_template(&mut self, pod: &NodeId, process: &Process, next: Version) {
         let is_outdated = self
-            .find_release(process.key)
-            .is_some_and(|release| release.version != next);
+            .find_manifest(process.key)
+            .is_some_and(|manifest| manifest.version != next);
         if is_outdated && self.consensus.pruned.contains(&next) {
             let is_first_attempt = self.tally.failed_templates.insert(next);
             self.require(

@@ -3,8 +3,8 @@
 //! A harmful stop makes `require` panic, unless a documented exception (an [`Excuse`]) applies. There are two kinds of
 //! excuse here: waiting for the absent validators would not have helped, or the operator could not see their absence.
 //!
-//! A [`Process`] is the true state of a pod, and a *release* is a manifest that the user applied. A validator is
-//! *removed* if the user has suspended, scaled away or deleted it.
+//! A [`Process`] is the true state of a pod. A validator is *removed* if the user has suspended, scaled away or
+//! deleted it.
 
 use super::Excuse;
 use crate::controller::model::options::QuorumGuard;
@@ -41,8 +41,8 @@ impl World {
     }
 
     fn has_never_voted(&self, key: Key) -> bool {
-        self.find_release(key)
-            .is_some_and(|release| self.hosts.get(&release.pod(0)).is_none_or(|host| !host.has_voted))
+        self.find_manifest(key)
+            .is_some_and(|manifest| self.hosts.get(&manifest.pod(0)).is_none_or(|host| !host.has_voted))
     }
 
     /// Checks that the pod's organisation (R15) and its network (R17) can both spare the pod.
@@ -91,7 +91,7 @@ impl World {
 
         for set in broken_sets {
             let excuse = self.excuse_for_broken_set(set, stopping, voters_before, replaced_keys, unawaited, lag);
-            self.require(excuse.is_some(), "R17: the network halts without it", pod);
+            self.require(excuse.is_some(), "R17: the network halts without this pod", pod);
             excuses.extend(excuse);
         }
 
@@ -107,7 +107,7 @@ impl World {
             let organisation = process.quorum_set.as_ref().unwrap().organisation;
             for key in organisation.without(voters_before).iter() {
                 let excuse = self.excuse_for_overlooking(key, lag);
-                self.require(excuse.is_some(), "R15: its organisation loses a second vote", pod);
+                self.require(excuse.is_some(), "R15: the pod's organisation loses a second vote", pod);
                 excuses.extend(excuse);
             }
         }
@@ -174,7 +174,7 @@ impl World {
     /// - The pod does not look healthy: it is missing, is terminating (`ends_at`), or no longer claims to be in sync.
     /// - The last vote is old enough for a decision with this `lag` to reflect the absence.
     fn is_absence_visible_in_cluster(&self, key: Key, lag: Millis) -> bool {
-        let Some(release) = self.find_release(key) else {
+        let Some(manifest) = self.find_manifest(key) else {
             return false;
         };
 
@@ -182,7 +182,7 @@ impl World {
             self.operator_remembers_removed(key)
         } else {
             // The operator sees a user's StatefulSet only if it has the join label.
-            release.kind == Kind::StellarNode || release.joins
+            manifest.kind == Kind::StellarNode || manifest.has_join_label
         };
         // Comparing original keys finds the validator's pod even after its seed was replaced.
         let pod = self
@@ -197,12 +197,12 @@ impl World {
     /// Returns `true` if the operator is expected to account for the removed validator with this key.
     ///
     /// The current leader must have seen the validator vote. The operator must also be able to read the quorum sets, so
-    /// all releases must be StellarNodes.
+    /// all manifests must be StellarNodes.
     fn operator_remembers_removed(&self, key: Key) -> bool {
         let leader_since = self.operator.away_until;
         let was_never_leaderless = leader_since == 0;
         let leader_saw_it_vote = was_never_leaderless || self.has_voted_within(key, self.now - leader_since);
-        leader_saw_it_vote && self.releases.iter().all(|release| release.kind == Kind::StellarNode)
+        leader_saw_it_vote && self.manifests.iter().all(|manifest| manifest.kind == Kind::StellarNode)
     }
 
     fn has_voted_within(&self, key: Key, period: Millis) -> bool {
