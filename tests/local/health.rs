@@ -15,43 +15,43 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A simulated stellar-core, whose ledger grows by `step` with each answer.
-struct Core {
+/// The state behind stellar-core's `/info` and `/scp`.
+struct FakeCore {
     state: &'static str,
     ledger: u64,
-    step: u64,
-    age: u64,
+    ledgers_per_poll: u64,
+    /// Seconds since the last ledger closed.
+    ledger_age: u64,
     peers: u64,
-    /// The ledgers by which its network is ahead.
-    behind: u64,
+    ledgers_behind: u64,
 }
 
-impl Core {
-    /// On a public network, the answer is larger than that of any other command.
+impl FakeCore {
+    /// Returns `/scp`, which shows the network's ledger. The padding makes it as large as on a public network.
     fn scp(&self) -> String {
-        let slot = self.ledger + self.behind;
+        let slot = self.ledger + self.ledgers_behind;
         let pending = ["a", "b"].map(|node| format!("{{ENV@{node} |  i: {slot} | EXTERNALIZE | h.n: 1 }}"));
         let queue = serde_json::json!({ slot.to_string(): { "pending": pending } });
         serde_json::json!({ "queue": queue, "scp": "x".repeat(500_000) }).to_string()
     }
 
     fn info(&mut self) -> String {
-        self.ledger += self.step;
+        self.ledger += self.ledgers_per_poll;
         let Self {
             state,
             ledger,
-            age,
+            ledger_age,
             peers,
             ..
         } = self;
         format!(
-            r#"{{"info":{{"state":"{state}","startedOn":"2026-01-01T00:00:00Z","ledger":{{"num":{ledger},"age":{age}}},"peers":{{"authenticated_count":{peers}}}}}}}"#
+            r#"{{"info":{{"state":"{state}","startedOn":"2026-01-01T00:00:00Z","ledger":{{"num":{ledger},"age":{ledger_age}}},"peers":{{"authenticated_count":{peers}}}}}}}"#
         )
     }
 }
 
-/// Serves the answers of `core` while the test runs; returns the port.
-fn stand_in(core: Arc<Mutex<Core>>) -> u16 {
+/// Serves `core` over HTTP for the rest of the test, and returns the port.
+fn serve(core: Arc<Mutex<FakeCore>>) -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
@@ -74,21 +74,21 @@ fn stand_in(core: Arc<Mutex<Core>>) -> u16 {
     port
 }
 
-/// The running program; dropping the value ends it.
-struct Program {
+/// A `health` process, which is killed on drop.
+struct Sidecar {
     child: Child,
     port: u16,
 }
 
-impl Program {
-    fn start(core: u16) -> Self {
+impl Sidecar {
+    fn start(core_port: u16) -> Self {
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = free.local_addr().unwrap().port();
         drop(free);
         let child = Command::new(env!("CARGO_BIN_EXE_stellar-operator"))
             .env_clear()
             .args(["health", "--listen", &format!("127.0.0.1:{port}")])
-            .args(["--info-url", &format!("http://127.0.0.1:{core}/info")])
+            .args(["--info-url", &format!("http://127.0.0.1:{core_port}/info")])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
@@ -96,35 +96,40 @@ impl Program {
         Self { child, port }
     }
 
-    /// The answer to a probe of the kubelet; `None` while the program does not listen.
-    fn voting(&self) -> Option<String> {
+    /// Sends the kubelet's readiness probe. Returns `None` while the sidecar is not listening.
+    fn probe_voting(&self) -> Option<String> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).ok()?;
         let request = b"GET /voting HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
         stream.write_all(request).ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        Some(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        Some(response)
     }
 
-    /// Waits until a probe gets this status with these words.
     #[track_caller]
-    fn says(&self, status: u16, words: &str) {
+    fn wait_until_voting(&self) {
+        self.wait_for_probe(200, "");
+    }
+
+    /// Waits until the response to the probe has `status` and contains `message`.
+    #[track_caller]
+    fn wait_for_probe(&self, status: u16, message: &str) {
         let start = Instant::now();
         loop {
-            let heard = self.voting().unwrap_or_default();
-            if heard.starts_with(&format!("HTTP/1.1 {status} ")) && heard.contains(words) {
+            let response = self.probe_voting().unwrap_or_default();
+            if response.starts_with(&format!("HTTP/1.1 {status} ")) && response.contains(message) {
                 return;
             }
             assert!(
                 start.elapsed() < TIMEOUT,
-                "waited in vain for {status} {words:?}: {heard}"
+                "timed out waiting for {status} {message:?}: {response}"
             );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 }
 
-impl Drop for Program {
+impl Drop for Sidecar {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -132,62 +137,89 @@ impl Drop for Program {
 }
 
 #[test]
-fn health_reports_catching_up_false_synced_voting_and_cut_off() {
-    let core = Arc::new(Mutex::new(Core {
+fn voting_probe_passes_only_while_core_is_in_sync_and_has_peers() {
+    let core = Arc::new(Mutex::new(FakeCore {
         state: "Catching up",
         ledger: 100,
-        step: 1,
-        age: 3,
+        ledgers_per_poll: 1,
+        ledger_age: 3,
         peers: 3,
-        behind: 0,
+        ledgers_behind: 0,
     }));
-    let program = Program::start(stand_in(Arc::clone(&core)));
-    let change = |change: fn(&mut Core)| change(&mut core.lock().unwrap());
-    program.says(503, "catching up, ledger 1");
+    let update_core = |update: fn(&mut FakeCore)| update(&mut core.lock().unwrap());
+
+    let sidecar = Sidecar::start(serve(Arc::clone(&core)));
+    sidecar.wait_for_probe(503, "catching up, ledger 1");
+
     // Right after a start, stellar-core says `Synced!` although no ledger has closed.
-    change(|core| {
+    update_core(|core| {
         core.state = "Synced!";
-        (core.ledger, core.step) = (0, 0);
+        core.ledger = 0;
+        core.ledgers_per_poll = 0;
     });
-    program.says(503, "no ledger has closed yet");
-    // The node's clock is ahead.
-    change(|core| (core.ledger, core.step, core.age) = (200, 1, 40));
-    program.says(200, "");
-    change(|core| core.behind = 13);
-    program.says(503, "its network is at");
-    change(|core| core.behind = 0);
-    program.says(200, "");
-    change(|core| core.peers = 0);
-    program.says(503, "no peer is connected");
-    change(|core| core.peers = 1);
-    program.says(200, "");
+    sidecar.wait_for_probe(503, "no ledger has closed yet");
+
+    // Ledgers close. They only look old because the node's clock is ahead.
+    update_core(|core| {
+        core.ledger = 200;
+        core.ledgers_per_poll = 1;
+        core.ledger_age = 40;
+    });
+    sidecar.wait_until_voting();
+
+    update_core(|core| core.ledgers_behind = 13);
+    sidecar.wait_for_probe(503, "its network is at");
+    update_core(|core| core.ledgers_behind = 0);
+    sidecar.wait_until_voting();
+
+    update_core(|core| core.peers = 0);
+    sidecar.wait_for_probe(503, "no peer is connected");
+    update_core(|core| core.peers = 1);
+    sidecar.wait_until_voting();
 }
 
-/// Sends `bytes` of a header, and not its end.
-fn unfinished_header(port: u16, bytes: usize) -> TcpStream {
+fn voting_sidecar() -> Sidecar {
+    let core = FakeCore {
+        state: "Synced!",
+        ledger: 100,
+        ledgers_per_poll: 1,
+        ledger_age: 1,
+        peers: 3,
+        ledgers_behind: 0,
+    };
+    let sidecar = Sidecar::start(serve(Arc::new(Mutex::new(core))));
+    sidecar.wait_until_voting();
+    sidecar
+}
+
+/// Sends a header value of `bytes` bytes, and never ends the header.
+fn send_unfinished_header(port: u16, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request = format!("GET /alive HTTP/1.1\r\nX-Long: {}", "x".repeat(bytes));
-    // The program may close the connection before it has all.
+    // The program may close the connection before everything is sent.
     let _ = stream.write_all(request.as_bytes());
     stream
 }
 
 #[test]
-fn a_large_header_is_refused_and_unfinished_ones_delay_no_probe() {
-    let program = Program::start(stand_in(Arc::new(Mutex::new(Core {
-        state: "Synced!",
-        ledger: 100,
-        step: 1,
-        age: 1,
-        peers: 3,
-        behind: 0,
-    }))));
-    program.says(200, "");
-    let mut answer = String::new();
-    // A reset follows the answer, since the program leaves bytes unread.
-    let _ = unfinished_header(program.port, 40 * 1024).read_to_string(&mut answer);
-    assert!(answer.starts_with("HTTP/1.1 431 "), "{answer:?}");
-    let _held: Vec<TcpStream> = (0..100).map(|_| unfinished_header(program.port, 12 * 1024)).collect();
-    assert!(program.voting().unwrap().starts_with("HTTP/1.1 200 "));
+fn oversized_header_gets_431() {
+    let sidecar = voting_sidecar();
+
+    let mut response = String::new();
+    // A reset follows the response, because the sidecar leaves bytes unread.
+    let _ = send_unfinished_header(sidecar.port, 40 * 1024).read_to_string(&mut response);
+
+    assert!(response.starts_with("HTTP/1.1 431 "), "{response:?}");
+}
+
+#[test]
+fn unfinished_headers_do_not_block_the_voting_probe() {
+    let sidecar = voting_sidecar();
+
+    let _stalled: Vec<TcpStream> = (0..100)
+        .map(|_| send_unfinished_header(sidecar.port, 12 * 1024))
+        .collect();
+
+    assert!(sidecar.probe_voting().unwrap().starts_with("HTTP/1.1 200 "));
 }

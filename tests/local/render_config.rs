@@ -1,5 +1,5 @@
-//! `stellar-operator render-config` writes a config that only its owner can read, reports the loaded list, and writes
-//! the seed nowhere else.
+//! Runs `stellar-operator render-config`, the init container that builds stellar-core's config from the base config,
+//! the peer list and the seed. Its report tells the operator which peers were loaded.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,7 +17,9 @@ use stellar_k8s::core_config::{Seed, base_config};
 use stellar_k8s::peers::{NodeId, PeerList, PeerRecord, Report};
 use stellar_strkey::ed25519::{PrivateKey, PublicKey};
 
-/// A directory with the files of a pod.
+const ONLY_USER_SUPPLIED_PEER: &str = "KNOWN_PEERS=[\"core.example\"]\n";
+
+/// A directory with the files of `validator-1`'s pod. The user has supplied one extra peer, `core.example`.
 struct Pod {
     dir: tempfile::TempDir,
 }
@@ -77,6 +79,14 @@ impl Pod {
         self.command().env("STELLAR_CORE_SEED", seed()).output().unwrap()
     }
 
+    fn config_mode(&self) -> u32 {
+        fs::metadata(self.path("stellar-core.cfg"))
+            .unwrap()
+            .permissions()
+            .mode()
+            & 0o777
+    }
+
     fn report(&self) -> Option<Report> {
         Report::parse(&self.read("report"))
     }
@@ -90,7 +100,8 @@ fn seed() -> String {
     PrivateKey([1; 32]).as_unredacted().to_string().as_str().to_owned()
 }
 
-fn list() -> PeerList {
+/// Lists `validator-1` to `validator-4`, at 10.244.0.1 to 10.244.0.4.
+fn peer_list() -> PeerList {
     let members = (1..=4).map(|i| PeerRecord {
         node: NodeId::new("stellar", format!("validator-{i}")),
         port: 11625,
@@ -101,11 +112,12 @@ fn list() -> PeerList {
     PeerList::new("2026-01-02T00:00:00Z".parse().unwrap(), members.collect())
 }
 
-fn said(output: &Output) -> String {
+/// Returns stdout followed by stderr.
+fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-fn files(dir: &Path) -> Vec<String> {
+fn file_names(dir: &Path) -> Vec<String> {
     let mut names: Vec<String> = fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -114,230 +126,293 @@ fn files(dir: &Path) -> Vec<String> {
     names
 }
 
-#[test]
-fn config_is_private_and_the_seed_is_nowhere_else() {
+/// A pod with [`peer_list`], an old config that others can read, and the temporary file of an interrupted run.
+fn pod_with_leftovers() -> Pod {
     let pod = Pod::new();
-    pod.write("peers.json", &list().to_json());
-    // An older file with a wider mode, and the leftover of an interrupted run.
+    pod.write("peers.json", &peer_list().to_json());
     pod.write("stellar-core.cfg", "old");
     pod.write("stellar-core.cfg.new", "half");
+    pod
+}
+
+#[test]
+fn config_lists_the_other_members_and_the_user_supplied_peer() {
+    let pod = pod_with_leftovers();
+
     let output = pod.render();
-    assert!(output.status.success(), "{}", said(&output));
+
+    let log = printed(&output);
+    assert!(output.status.success(), "{log}");
+    let config = pod.read("stellar-core.cfg");
+    let peers = "KNOWN_PEERS=[\"10.244.0.2:11625\",\"10.244.0.3:11625\",\"10.244.0.4:11625\",\"core.example\"]\n";
+    assert!(config.contains(peers), "{config}");
+    assert_eq!(pod.report(), Some(Report::of_list(&peer_list(), &node())));
+    assert!(log.contains("list of 2026-01-02T00:00:00Z with 4 members"), "{log}");
+}
+
+#[test]
+fn seed_appears_only_in_a_config_that_only_its_owner_can_read() {
+    let pod = pod_with_leftovers();
+
+    let output = pod.render();
+
+    let log = printed(&output);
+    assert!(output.status.success(), "{log}");
     let config = pod.read("stellar-core.cfg");
     assert!(config.contains(&format!("NODE_SEED=\"{}\"\n", seed())), "{config}");
-    assert!(
-        config.contains(
-            "KNOWN_PEERS=[\"10.244.0.2:11625\",\"10.244.0.3:11625\",\"10.244.0.4:11625\",\"core.example\"]\n"
-        ),
-        "{config}"
-    );
-    let mode = fs::metadata(pod.path("stellar-core.cfg")).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
-    assert_eq!(pod.report(), Some(Report::of_list(&list(), &node())));
+    assert_eq!(pod.config_mode(), 0o600);
+
+    let names = file_names(pod.dir.path());
     assert_eq!(
-        files(pod.dir.path()),
+        names,
         ["base.cfg", "own-peers", "peers.json", "report", "stellar-core.cfg"]
     );
-    for name in files(pod.dir.path()).iter().filter(|name| *name != "stellar-core.cfg") {
+    for name in names.iter().filter(|name| *name != "stellar-core.cfg") {
         assert!(!pod.read(name).contains(&seed()), "{name}");
     }
-    let said = said(&output);
-    assert!(!said.contains(&seed()));
-    assert!(said.contains("list of 2026-01-02T00:00:00Z with 4 members"), "{said}");
-    assert!(said.contains(Seed::parse(&seed()).unwrap().public_key()), "{said}");
-    // A second run writes the same bytes.
-    assert!(pod.render().status.success());
-    assert_eq!(pod.read("stellar-core.cfg"), config);
+    assert!(!log.contains(&seed()));
+    assert!(log.contains(Seed::parse(&seed()).unwrap().public_key()), "{log}");
 }
 
 #[test]
-fn a_missing_list_counts_as_empty_and_a_broken_one_is_reported() {
-    let pod = Pod::new();
+fn second_run_writes_the_same_config() {
+    let pod = pod_with_leftovers();
     assert!(pod.render().status.success());
+    let first_config = pod.read("stellar-core.cfg");
+
+    assert!(pod.render().status.success());
+
+    assert_eq!(pod.read("stellar-core.cfg"), first_config);
+}
+
+#[test]
+fn missing_peer_list_counts_as_empty() {
+    let pod = Pod::new();
+
+    assert!(pod.render().status.success());
+
     assert_eq!(pod.report(), Some(Report::of_nothing()));
-    assert!(
-        pod.read("stellar-core.cfg")
-            .contains("KNOWN_PEERS=[\"core.example\"]\n")
-    );
-    for broken in ["", "{", "[]", &list().to_json().replace("\"format\":1", "\"format\":2")] {
-        pod.write("peers.json", broken);
-        let output = pod.render();
-        assert!(output.status.success(), "{broken}: {}", said(&output));
-        assert!(said(&output).contains("warning: "), "{broken}");
-        assert_eq!(pod.report(), Some(Report::Unreadable), "{broken}");
-        assert!(
-            pod.read("stellar-core.cfg")
-                .contains("KNOWN_PEERS=[\"core.example\"]\n")
-        );
-    }
+    assert!(pod.read("stellar-core.cfg").contains(ONLY_USER_SUPPLIED_PEER));
 }
 
 #[test]
-fn a_bad_list_entry_does_not_affect_the_others() {
-    let bad = [
-        ("10.244.0.2:11625", "x y\\\"]\\nNODE_SEED=1:11625"),
-        ("10.244.0.2:11625", "[fd00::2]:11625"),
-        ("10.244.0.2:11625", "\\u001b[31m:11625"),
-        ("stellar/validator-2", "validator-2"),
-        (
-            "\"port\":11625,\"address\":\"10.244.0.2",
-            "\"port\":70000,\"address\":\"10.244.0.2",
-        ),
-    ];
-    for (from, to) in bad {
-        let pod = Pod::new();
-        let text = list().to_json().replacen(from, to, 1);
-        assert_ne!(text, list().to_json(), "{to}");
-        pod.write("peers.json", &text);
-        let output = pod.render();
-        assert!(output.status.success(), "{to}: {}", said(&output));
-        let said = said(&output);
-        assert!(said.contains("is left out") && !said.contains('\u{1b}'), "{to}: {said}");
-        let config = pod.read("stellar-core.cfg");
-        let good = "KNOWN_PEERS=[\"10.244.0.3:11625\",\"10.244.0.4:11625\",\"core.example\"]\n";
-        assert!(config.contains(good), "{to}: {config}");
-        let Some(Report::Loaded { version, peers, .. }) = pod.report() else {
-            panic!("{to}: {said}")
-        };
-        assert_eq!(version, Some(list().version), "{to}");
-        assert_eq!(peers.map(|peers| peers.len()), Some(2), "{to}");
-    }
-}
-
-#[test]
-fn a_list_of_another_network_is_ignored() {
+fn unreadable_peer_list_is_reported_and_ignored() {
     let pod = Pod::new();
-    let of = |network: &str| PeerList {
-        network: Some(network.to_owned()),
-        ..list()
-    };
-    pod.write("peers.json", &of("Private ; 2026").to_json());
-    assert!(pod.render().status.success());
-    assert_eq!(pod.report(), Some(Report::of_list(&list(), &node())));
+    let newer_format = peer_list().to_json().replace("\"format\":1", "\"format\":2");
 
-    pod.write("peers.json", &of("Test SDF Network ; September 2015").to_json());
+    for (case, text) in [
+        ("empty file", ""),
+        ("truncated JSON", "{"),
+        ("not an object", "[]"),
+        ("newer format", &newer_format),
+    ] {
+        pod.write("peers.json", text);
+
+        let output = pod.render();
+
+        assert!(output.status.success(), "{case}: {}", printed(&output));
+        assert!(printed(&output).contains("warning: "), "{case}");
+        assert_eq!(pod.report(), Some(Report::Unreadable), "{case}");
+        assert!(pod.read("stellar-core.cfg").contains(ONLY_USER_SUPPLIED_PEER), "{case}");
+    }
+}
+
+#[test]
+fn invalid_peer_list_entry_is_skipped_and_the_others_are_kept() {
+    // Each case damages the entry of `validator-2`.
+    let address = "10.244.0.2:11625";
+    let port = "\"port\":11625,\"address\":\"10.244.0.2";
+
+    for (case, valid, invalid) in [
+        ("TOML injection", address, "x y\\\"]\\nNODE_SEED=1:11625"),
+        ("IPv6 address", address, "[fd00::2]:11625"),
+        ("terminal escape code", address, "\\u001b[31m:11625"),
+        ("name without namespace", "stellar/validator-2", "validator-2"),
+        ("port out of range", port, "\"port\":70000,\"address\":\"10.244.0.2"),
+    ] {
+        let pod = Pod::new();
+        let text = peer_list().to_json().replacen(valid, invalid, 1);
+        assert_ne!(text, peer_list().to_json(), "{case}");
+        pod.write("peers.json", &text);
+
+        let output = pod.render();
+
+        let log = printed(&output);
+        assert!(output.status.success(), "{case}: {log}");
+        assert!(log.contains("is left out") && !log.contains('\u{1b}'), "{case}: {log}");
+        let config = pod.read("stellar-core.cfg");
+        let other_peers = "KNOWN_PEERS=[\"10.244.0.3:11625\",\"10.244.0.4:11625\",\"core.example\"]\n";
+        assert!(config.contains(other_peers), "{case}: {config}");
+        let Some(Report::Loaded { version, peers, .. }) = pod.report() else {
+            panic!("{case}: {log}")
+        };
+        assert_eq!(version, Some(peer_list().version), "{case}");
+        assert_eq!(peers.map(|peers| peers.len()), Some(2), "{case}");
+    }
+}
+
+#[test]
+fn peer_list_is_ignored_when_it_names_another_network() {
+    let pod = Pod::new();
+    let list_for = |network: &str| PeerList {
+        network: Some(network.to_owned()),
+        ..peer_list()
+    };
+
+    pod.write("peers.json", &list_for("Private ; 2026").to_json());
+    assert!(pod.render().status.success());
+    assert_eq!(pod.report(), Some(Report::of_list(&peer_list(), &node())));
+
+    pod.write("peers.json", &list_for("Test SDF Network ; September 2015").to_json());
     let output = pod.render();
-    assert!(output.status.success(), "{}", said(&output));
+    assert!(output.status.success(), "{}", printed(&output));
     let warning = "is the peer list of testnet, but this validator is on \"Private ; 2026\"";
-    assert!(said(&output).contains(warning), "{}", said(&output));
+    assert!(printed(&output).contains(warning), "{}", printed(&output));
     assert_eq!(pod.report(), Some(Report::of_nothing()));
     let config = pod.read("stellar-core.cfg");
-    assert!(config.contains("KNOWN_PEERS=[\"core.example\"]\n"), "{config}");
+    assert!(config.contains(ONLY_USER_SUPPLIED_PEER), "{config}");
 }
 
 #[test]
-fn the_seed_may_come_from_a_file() {
+fn seed_can_be_read_from_a_file() {
     let pod = Pod::new();
     pod.write("seed", &format!("{}\n", seed()));
+
     let output = pod.command().arg("--seed-file").arg(pod.path("seed")).output().unwrap();
-    assert!(output.status.success(), "{}", said(&output));
+
+    assert!(output.status.success(), "{}", printed(&output));
     assert!(pod.read("stellar-core.cfg").contains(&seed()));
 }
 
-#[test]
-fn database_of_the_env_is_only_in_the_config() {
-    let pod = Pod::new();
-    pod.write("peers.json", &list().to_json());
-    let database = "postgresql://dbname=core host=db password=hunter2";
-    let rendered = |database: &str, peers_as: &str| {
-        let mut command = pod.command();
-        command
-            .env("STELLAR_CORE_SEED", seed())
-            .env("STELLAR_CORE_DATABASE", database);
-        command.args(["--peers-as", peers_as]).output().unwrap()
-    };
-    let output = rendered(&format!("{database}\n"), "Preferred");
-    assert!(output.status.success(), "{}", said(&output));
-    let config = pod.read("stellar-core.cfg");
-    assert!(config.contains(&format!("DATABASE=\"{database}\"\n")), "{config}");
-    assert!(config.contains("PREFERRED_PEERS=[\"10.244.0.2:11625\"") && !config.contains("KNOWN_PEERS"));
-    let mode = fs::metadata(pod.path("stellar-core.cfg")).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
-    assert!(!said(&output).contains("hunter2") && !pod.read("report").contains("hunter2"));
-    for wrong in ["", "hunter2", "postgresql://a\nhunter2"] {
-        let output = rendered(wrong, "Known");
-        assert_eq!(output.status.code(), Some(1), "{wrong}");
-        let said = said(&output);
-        assert!(
-            said.contains("connection string") && !said.contains("hunter2"),
-            "{said}"
-        );
-        assert_eq!(pod.read("stellar-core.cfg"), config, "{wrong}: the file is unchanged");
-    }
-    assert!(!rendered(database, "Both").status.success());
+const DATABASE: &str = "postgresql://dbname=core host=db password=hunter2";
+
+fn render_with_database(pod: &Pod, database: &str, peers_as: &str) -> Output {
+    pod.write("peers.json", &peer_list().to_json());
+    pod.command()
+        .env("STELLAR_CORE_SEED", seed())
+        .env("STELLAR_CORE_DATABASE", database)
+        .args(["--peers-as", peers_as])
+        .output()
+        .unwrap()
 }
 
 #[test]
-fn an_error_is_one_line_which_is_the_report_and_leaves_no_config() {
-    let broken_seed = seed().replace(&seed()[3..6], "777");
-    // The change in the pod, the seed in the env, and the error.
-    type Case<'a> = (fn(&Pod), Option<&'a str>, &'a str);
-    let no_set: fn(&Pod) = |pod| pod.write("base.cfg", "NODE_IS_VALIDATOR=true\n");
-    let nothing: fn(&Pod) = |_| ();
-    let cases: [Case<'_>; 8] = [
-        (nothing, None, "STELLAR_CORE_SEED is not set"),
-        (nothing, Some(&broken_seed), "checksum is wrong"),
-        (nothing, Some(""), "it is empty"),
-        (no_set, Some(&seed()), "neither QUORUM_SET nor VALIDATORS"),
-        (|pod| pod.write("base.cfg", "X=["), Some(&seed()), "not TOML: line 1"),
-        (
-            |pod| fs::remove_file(pod.path("base.cfg")).unwrap(),
-            Some(&seed()),
-            "cannot be read",
-        ),
-        (
-            |pod| pod.write("own-peers", "a b\n"),
-            Some(&seed()),
-            "is not an address",
-        ),
-        (
-            |pod| fs::create_dir(pod.path("stellar-core.cfg")).unwrap(),
-            Some(&seed()),
-            "cannot be written",
-        ),
-    ];
-    for (prepare, seed_in_env, message) in cases {
+fn database_password_appears_only_in_the_config() {
+    let pod = Pod::new();
+
+    let output = render_with_database(&pod, &format!("{DATABASE}\n"), "Preferred");
+
+    assert!(output.status.success(), "{}", printed(&output));
+    let config = pod.read("stellar-core.cfg");
+    assert!(config.contains(&format!("DATABASE=\"{DATABASE}\"\n")), "{config}");
+    assert_eq!(pod.config_mode(), 0o600);
+    assert!(!printed(&output).contains("hunter2") && !pod.read("report").contains("hunter2"));
+}
+
+#[test]
+fn invalid_database_fails_without_leaking_it_or_changing_the_config() {
+    let pod = Pod::new();
+    assert!(render_with_database(&pod, DATABASE, "Preferred").status.success());
+    let config = pod.read("stellar-core.cfg");
+
+    for (case, database) in [
+        ("empty", ""),
+        ("password only", "hunter2"),
+        ("two lines", "postgresql://a\nhunter2"),
+    ] {
+        let output = render_with_database(&pod, database, "Known");
+
+        let log = printed(&output);
+        assert_eq!(output.status.code(), Some(1), "{case}");
+        assert!(
+            log.contains("connection string") && !log.contains("hunter2"),
+            "{case}: {log}"
+        );
+        assert_eq!(pod.read("stellar-core.cfg"), config, "{case}");
+    }
+}
+
+#[test]
+fn peers_as_preferred_writes_preferred_peers_instead_of_known_peers() {
+    let pod = Pod::new();
+
+    assert!(render_with_database(&pod, DATABASE, "Preferred").status.success());
+
+    let config = pod.read("stellar-core.cfg");
+    assert!(config.contains("PREFERRED_PEERS=[\"10.244.0.2:11625\""), "{config}");
+    assert!(!config.contains("KNOWN_PEERS"), "{config}");
+}
+
+#[test]
+fn unknown_peers_as_value_is_refused() {
+    assert!(!render_with_database(&Pod::new(), DATABASE, "Both").status.success());
+}
+
+#[test]
+fn failure_prints_and_reports_one_line_and_leaves_no_config() {
+    let valid_seed = seed();
+    let corrupt_seed = valid_seed.replace(&valid_seed[3..6], "777");
+    let contains_seed = |text: &str| text.contains(&valid_seed) || text.contains(&corrupt_seed);
+
+    let intact: fn(&Pod) = |_| ();
+    let no_quorum_set: fn(&Pod) = |pod| pod.write("base.cfg", "NODE_IS_VALIDATOR=true\n");
+    let bad_toml: fn(&Pod) = |pod| pod.write("base.cfg", "X=[");
+    let no_base: fn(&Pod) = |pod| fs::remove_file(pod.path("base.cfg")).unwrap();
+    let bad_peer: fn(&Pod) = |pod| pod.write("own-peers", "a b\n");
+    let blocked_output: fn(&Pod) = |pod| fs::create_dir(pod.path("stellar-core.cfg")).unwrap();
+    let valid = Some(valid_seed.as_str());
+
+    for (case, prepare, seed_variable, expected_error) in [
+        ("no seed", intact, None, "STELLAR_CORE_SEED is not set"),
+        ("corrupt seed", intact, Some(corrupt_seed.as_str()), "checksum is wrong"),
+        ("empty seed", intact, Some(""), "it is empty"),
+        ("no quorum", no_quorum_set, valid, "neither QUORUM_SET nor VALIDATORS"),
+        ("invalid base config", bad_toml, valid, "not TOML: line 1"),
+        ("missing base config", no_base, valid, "cannot be read"),
+        ("invalid user-supplied peer", bad_peer, valid, "is not an address"),
+        ("output is a directory", blocked_output, valid, "cannot be written"),
+    ] {
         let pod = Pod::new();
         prepare(&pod);
         let mut command = pod.command();
-        command.envs(seed_in_env.map(|seed| ("STELLAR_CORE_SEED", seed)));
+        command.envs(seed_variable.map(|seed| ("STELLAR_CORE_SEED", seed)));
+
         let output = command.output().unwrap();
-        assert_eq!(output.status.code(), Some(1), "{message}");
-        let said = said(&output);
-        assert!(
-            said.contains(message) && said.trim_end().lines().count() == 1,
-            "{message}: {said}"
-        );
-        assert!(!said.contains(&seed()) && !said.contains(&broken_seed), "{said}");
+
+        let log = printed(&output);
+        assert_eq!(output.status.code(), Some(1), "{case}");
+        assert!(log.contains(expected_error) && !contains_seed(&log), "{case}: {log}");
+        assert_eq!(log.trim_end().lines().count(), 1, "{case}: {log}");
+
         let report = pod.read("report");
-        assert!(report.contains(message), "the pod's status says why: {report}");
-        assert!(!report.contains(&seed()) && !report.contains(&broken_seed), "{report}");
-        assert_eq!(pod.report(), None, "no list was loaded");
-        assert!(!pod.path("stellar-core.cfg").is_file(), "{message}");
-        assert!(!pod.path("stellar-core.cfg.new").exists(), "{message}");
+        assert!(report.contains(expected_error), "{case}: {report}");
+        assert!(!contains_seed(&report), "{case}: {report}");
+        assert_eq!(pod.report(), None, "{case}: no peer list was loaded");
+
+        assert!(!pod.path("stellar-core.cfg").is_file(), "{case}");
+        assert!(!pod.path("stellar-core.cfg.new").exists(), "{case}");
     }
 }
 
 #[test]
 fn only_the_first_pod_of_a_stateful_set_starts() {
-    for (name, starts) in [
-        (None, true),
-        (Some("validator-1-0"), true),
-        (Some("validator-1-1"), false),
-        (Some("validator-1-10"), false),
+    for (case, pod_name, should_start) in [
+        ("no pod name", None, true),
+        ("first pod", Some("validator-1-0"), true),
+        ("second pod", Some("validator-1-1"), false),
+        ("ordinal ends in 0", Some("validator-1-10"), false),
     ] {
         let pod = Pod::new();
         let mut command = pod.command();
         command.env("STELLAR_CORE_SEED", seed());
-        name.map(|name| command.env("POD_NAME", name));
+        command.envs(pod_name.map(|name| ("POD_NAME", name)));
+
         let output = command.output().unwrap();
-        assert_eq!(output.status.success(), starts, "{name:?}: {}", said(&output));
-        assert_eq!(pod.path("stellar-core.cfg").exists(), starts, "{name:?}");
-        assert_eq!(
-            said(&output).contains("scale the StatefulSet to 1 replica"),
-            !starts,
-            "{}",
-            said(&output)
-        );
+
+        let log = printed(&output);
+        assert_eq!(output.status.success(), should_start, "{case}: {log}");
+        assert_eq!(pod.path("stellar-core.cfg").exists(), should_start, "{case}");
+        let advises_scaling = log.contains("scale the StatefulSet to 1 replica");
+        assert_eq!(advises_scaling, !should_start, "{case}: {log}");
     }
 }

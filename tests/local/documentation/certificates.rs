@@ -1,4 +1,4 @@
-//! `certs/README.md`: the script makes a certificate that an API server can trust.
+//! Tests `certs/make`, the script that `certs/README.md` offers for creating the webhook's certificate.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
@@ -11,22 +11,27 @@ use crate::ROOT;
 const SCRIPT: &str = "certs/make";
 
 #[test]
-fn the_script_makes_a_ca_and_a_certificate_signed_by_it() {
+fn script_creates_a_ca_and_a_webhook_certificate_signed_by_it() {
     let directory = tempfile::tempdir().expect("a directory");
+
     let status = Command::new(format!("{ROOT}/{SCRIPT}"))
         .env("CERTS_DIR", directory.path())
         .stdout(std::process::Stdio::null())
         .status()
-        .expect("it runs");
+        .expect("the script runs");
+
     assert!(status.success());
     let pem = |name: &str| {
         let text = std::fs::read(directory.path().join(name)).expect(name);
         parse_x509_pem(&text).expect("PEM").1
     };
-    let (authority, leaf) = (pem("ca.crt"), pem("tls.crt"));
-    let (authority, leaf) = (authority.parse_x509().unwrap(), leaf.parse_x509().unwrap());
+    let authority_pem = pem("ca.crt");
+    let authority = authority_pem.parse_x509().unwrap();
+    let leaf_pem = pem("tls.crt");
+    let leaf = leaf_pem.parse_x509().unwrap();
     leaf.verify_signature(Some(authority.public_key()))
         .expect("signed by the CA");
+
     let names = leaf.subject_alternative_name().unwrap().expect("names");
     for name in ["localhost", "stellar-operator-webhook.stellar.svc"] {
         assert!(
@@ -34,12 +39,7 @@ fn the_script_makes_a_ca_and_a_certificate_signed_by_it() {
             "{name}"
         );
     }
-    let mode = directory
-        .path()
-        .join("tls.key")
-        .metadata()
-        .unwrap()
-        .permissions()
-        .mode();
-    assert_eq!(mode & 0o777, 0o600);
+
+    let key_file = directory.path().join("tls.key").metadata().unwrap();
+    assert_eq!(key_file.permissions().mode() & 0o777, 0o600);
 }

@@ -1,33 +1,38 @@
-//! The commands of the documentation exist.
+//! Checks that the commands shown in the manual exist.
 
 use crate::{files, makefiles, read};
 
 #[test]
-fn each_make_target_of_the_documentation_exists() {
+fn every_documented_make_target_exists() {
     let makefile = makefiles();
-    let target = regex::Regex::new(r"(?m)(?:^|`)make ([a-z0-9-]+)").expect("a pattern");
+    let make_command = regex::Regex::new(r"(?m)(?:^|`)make ([a-z0-9-]+)").expect("a pattern");
     let pages = files("docs").into_iter().filter(|file| file.ends_with(".md"));
-    let mut found = 0;
+
+    let mut target_count = 0;
     for page in pages.chain(["README.md", "CONTRIBUTING.md"].map(str::to_owned)) {
-        for named in target.captures_iter(&read(&page)) {
-            found += 1;
-            let target = &named[1];
+        for captures in make_command.captures_iter(&read(&page)) {
+            target_count += 1;
+            let target = &captures[1];
             assert!(makefile.contains(&format!("\n{target}:")), "{page}: make {target}");
         }
     }
-    assert_ne!(found, 0, "no page names a target");
+    assert_ne!(target_count, 0, "no page names a target");
 }
 
 #[test]
-fn the_demo_types_the_commands_of_its_page() {
-    let plain = |text: &str| text.replace(['\'', '"'], "");
-    let demo = plain(&read("demo/run"))
+fn demo_script_runs_every_command_that_its_page_shows() {
+    let without_quotes = |text: &str| text.replace(['\'', '"'], "");
+    let script = without_quotes(&read("demo/run"))
         .replace("$namespace", "stellar")
         .replace("$nodes", "app.kubernetes.io/name=stellar-node");
-    let page = plain(&read("docs/demo.md"));
+    let page = without_quotes(&read("docs/demo.md"));
+
     let commands: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     assert!(!commands.is_empty(), "the page shows no command");
     for command in commands {
-        assert!(demo.contains(&format!("show {command}\n")), "{command}");
+        assert!(
+            script.contains(&format!("show {command}\n")),
+            "demo/run lacks: {command}"
+        );
     }
 }

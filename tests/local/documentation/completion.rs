@@ -3,8 +3,8 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-/// What a command of the documentation prints.
-fn printed(command: &str) -> String {
+/// Runs a command line that starts with `stellar-operator`, and returns its stdout.
+fn run_program(command: &str) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_stellar-operator"))
         .args(command.split(' ').skip(1))
         .output()
@@ -13,8 +13,8 @@ fn printed(command: &str) -> String {
     String::from_utf8(output.stdout).expect("UTF-8")
 }
 
-/// What a shell that reads this script prints.
-fn said(shell: &str, script: &str) -> String {
+/// Feeds `script` to `shell`, and returns the shell's stdout.
+fn run_in_shell(shell: &str, script: &str) -> String {
     let mut child = Command::new(shell)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -26,6 +26,7 @@ fn said(shell: &str, script: &str) -> String {
         .expect("a pipe")
         .write_all(script.as_bytes())
         .expect("written");
+
     let output = child.wait_with_output().expect("the shell ends");
     assert!(output.status.success(), "{shell}");
     String::from_utf8(output.stdout).expect("UTF-8")
@@ -33,26 +34,29 @@ fn said(shell: &str, script: &str) -> String {
 
 #[test]
 fn bash_completes_a_subcommand_and_an_option() {
-    let script = printed("stellar-operator completion bash");
-    for (words, expected) in [
+    let script = run_program("stellar-operator completion bash");
+
+    for (typed, expected) in [
         ("ch", "check"),
         ("check --str", "--strict"),
         ("peers --dry", "--dry-run"),
     ] {
-        let count = words.split(' ').count();
-        let call = format!(
-            "{script}\nCOMP_WORDS=(stellar-operator {words})\nCOMP_CWORD={count}\n\
+        let word_count = typed.split(' ').count();
+        // Call the completion function as bash does when the user presses Tab.
+        let session = format!(
+            "{script}\nCOMP_WORDS=(stellar-operator {typed})\nCOMP_CWORD={word_count}\n\
              _stellar__operator stellar-operator \"${{COMP_WORDS[COMP_CWORD]}}\" \"${{COMP_WORDS[COMP_CWORD-1]}}\"\n\
              echo \"${{COMPREPLY[@]}}\"\n"
         );
-        assert_eq!(said("bash", &call).trim(), expected, "{words}");
+
+        assert_eq!(run_in_shell("bash", &session).trim(), expected, "{typed}");
     }
 }
 
 #[test]
-fn the_scripts_of_the_other_shells_name_every_subcommand() {
+fn zsh_and_fish_scripts_mention_the_main_subcommands() {
     for shell in ["zsh", "fish"] {
-        let script = printed(&format!("stellar-operator completion {shell}"));
+        let script = run_program(&format!("stellar-operator completion {shell}"));
         for subcommand in ["run", "peers", "check", "config", "crd", "completion"] {
             assert!(script.contains(subcommand), "{shell}: {subcommand}");
         }

@@ -1,4 +1,4 @@
-//! The samples and the manual name the images of `manifests/images.toml`.
+//! Checks that the samples and the manual use the image tags listed in `manifests/images.toml`.
 
 use regex::Regex;
 
@@ -8,7 +8,7 @@ fn images() -> toml::Table {
     read("manifests/images.toml").parse().expect("TOML")
 }
 
-/// The images of all kinds of networks.
+/// Returns every entry of the file, which has a table for public networks and another for private networks.
 fn entries(images: &toml::Table) -> impl Iterator<Item = &toml::Value> {
     images
         .values()
@@ -16,7 +16,7 @@ fn entries(images: &toml::Table) -> impl Iterator<Item = &toml::Value> {
 }
 
 #[test]
-fn each_tag_has_its_evidence() {
+fn every_listed_image_has_an_evidence_note() {
     for entry in entries(&images()) {
         assert!(
             entry["evidence"].as_str().is_some_and(|text| !text.is_empty()),
@@ -25,37 +25,55 @@ fn each_tag_has_its_evidence() {
     }
 }
 
-#[test]
-fn each_node_and_image_of_the_samples_and_the_manual_has_the_listed_tag() {
-    let node =
-        Regex::new(r#"nodeType: (\w+)\n +network: (.+)\n(?: *#.*\n)* +version: "?([^"\s]+)"#).expect("a pattern");
-    let reference = Regex::new(r"(stellar/[a-z-]+):([\w.-]*\w)").expect("a pattern");
-    let images = images();
+fn pages_and_samples() -> Vec<String> {
     let pages = files("docs").into_iter().filter(|file| file.ends_with(".md"));
-    for file in pages.chain(files("manifests/samples")).chain(["README.md".to_owned()]) {
+    pages
+        .chain(files("manifests/samples"))
+        .chain(["README.md".to_owned()])
+        .collect()
+}
+
+#[test]
+fn stellar_nodes_in_pages_and_samples_use_the_listed_version() {
+    let node_pattern =
+        Regex::new(r#"nodeType: (\w+)\n +network: (.+)\n(?: *#.*\n)* +version: "?([^"\s]+)"#).expect("a pattern");
+    let images = images();
+
+    for file in pages_and_samples() {
         let text = read(&file);
-        for (_, [node_type, network, version]) in node.captures_iter(&text).map(|found| found.extract()) {
-            let kind = if ["mainnet", "testnet"].contains(&network) {
-                "public"
-            } else {
-                "private"
+        for (_, [node_type, network, version]) in node_pattern.captures_iter(&text).map(|found| found.extract()) {
+            let network_kind = match network {
+                "mainnet" | "testnet" => "public",
+                _ => "private",
             };
             let program = match node_type {
                 "Validator" => "core",
                 "Horizon" => "horizon",
                 _ => "rpc",
             };
-            assert_eq!(images[kind][program]["tag"].as_str(), Some(version), "{file}");
+            assert_eq!(images[network_kind][program]["tag"].as_str(), Some(version), "{file}");
         }
-        let unseen = text.matches("nodeType: ").count() - node.find_iter(&text).count();
+
+        // A page may show fragments, but the pattern must match every node of a sample.
+        let unmatched_nodes = text.matches("nodeType: ").count() - node_pattern.find_iter(&text).count();
         assert!(
-            unseen == 0 || file.ends_with(".md"),
+            unmatched_nodes == 0 || file.ends_with(".md"),
             "{file}: write nodeType, network and version in this order"
         );
-        for (whole, [image, tag]) in reference.captures_iter(&text).map(|found| found.extract()) {
-            let is_it =
-                |entry: &toml::Value| entry["image"].as_str() == Some(image) && entry["tag"].as_str() == Some(tag);
-            assert!(entries(&images).any(is_it), "{file}: {whole}");
+    }
+}
+
+#[test]
+fn image_references_in_pages_and_samples_use_a_listed_tag() {
+    let image_pattern = Regex::new(r"(stellar/[a-z-]+):([\w.-]*\w)").expect("a pattern");
+    let images = images();
+
+    for file in pages_and_samples() {
+        let text = read(&file);
+        for (reference, [image, tag]) in image_pattern.captures_iter(&text).map(|found| found.extract()) {
+            let is_listed = entries(&images)
+                .any(|entry| entry["image"].as_str() == Some(image) && entry["tag"].as_str() == Some(tag));
+            assert!(is_listed, "{file}: {reference}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Each link between the pages leads to a file, and to a heading of it if it names one.
+//! Checks the relative links in the project's Markdown pages.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -10,7 +10,7 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
     targets.filter(|target| !target.contains("://"))
 }
 
-/// The anchor of a heading: lower case, blanks as hyphens, without other signs.
+/// Returns a heading's anchor: in lower case, with hyphens for spaces, and without punctuation.
 fn anchor(heading: &str) -> String {
     let letters = heading
         .chars()
@@ -18,44 +18,46 @@ fn anchor(heading: &str) -> String {
     letters.collect::<String>().to_lowercase().replace(' ', "-")
 }
 
-fn has_heading(page: &str, wanted: &str) -> bool {
+fn has_heading(page: &str, expected_anchor: &str) -> bool {
     let headings = page.lines().filter(|line| line.starts_with('#'));
     headings
         .into_iter()
-        .any(|line| anchor(line.trim_start_matches('#').trim()) == wanted)
+        .any(|line| anchor(line.trim_start_matches('#').trim()) == expected_anchor)
 }
 
-/// A path without `..`.
-fn plain(path: &Path) -> PathBuf {
-    let mut plain = PathBuf::new();
+/// Resolves each `..` in a path.
+fn normalized(path: &Path) -> PathBuf {
+    let mut normalized = PathBuf::new();
     for component in path.components() {
         if component == Component::ParentDir {
-            plain.pop();
+            normalized.pop();
         } else {
-            plain.push(component);
+            normalized.push(component);
         }
     }
-    plain
+    normalized
 }
 
 #[test]
-fn each_link_leads_somewhere() {
-    let pages = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(str::to_owned);
-    let all = ["docs", "tests"]
+fn every_link_points_to_an_existing_file_and_heading() {
+    let top_pages = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(str::to_owned);
+    let nested_pages = ["docs", "tests"]
         .into_iter()
         .flat_map(files)
         .filter(|file| file.ends_with(".md"));
-    let (mut count, mut broken) = (0, Vec::new());
-    for file in pages.into_iter().chain(all) {
+
+    let mut link_count = 0;
+    let mut broken = Vec::new();
+    for file in top_pages.into_iter().chain(nested_pages) {
         let page = read(&file);
         for link in links(&page) {
-            count += 1;
+            link_count += 1;
             let (path, heading) = link.split_once('#').unwrap_or((link, ""));
             let folder = Path::new(&file).parent().expect("a folder");
             let target = if path.is_empty() {
                 file.clone()
             } else {
-                plain(&folder.join(path)).display().to_string()
+                normalized(&folder.join(path)).display().to_string()
             };
             let exists = Path::new(ROOT).join(&target).exists();
             if !exists || !heading.is_empty() && !has_heading(&read(&target), heading) {
@@ -63,6 +65,7 @@ fn each_link_leads_somewhere() {
             }
         }
     }
-    assert!(count > 50, "{count}");
-    assert!(broken.is_empty(), "{broken:#?}");
+
+    assert!(link_count > 50, "found only {link_count} links");
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
 }

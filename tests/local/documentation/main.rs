@@ -1,6 +1,5 @@
-//! Checks that the documentation is correct: each `make` target exists, each reason of the code and no other is
-//! explained, rights and values equal those of the manifests, what it calls refused is refused, and each link leads
-//! somewhere. This needs no cluster.
+//! Checks the manual against the code and the manifests: commands, examples, links, status reasons and RBAC tables.
+//! `layers` also checks the source's structure, and `tiers` that no test program is forgotten. No test needs a cluster.
 
 #![allow(
     clippy::unwrap_used,
@@ -16,25 +15,25 @@ mod examples;
 #[path = "../../../benches/figures/mod.rs"]
 mod figures;
 mod images;
+mod layers;
 mod links;
 mod quorum;
 mod reasons;
 mod refused;
 mod rights;
-mod rooms;
 mod tiers;
 
 use std::path::{Path, PathBuf};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// A file of the project.
+/// Reads a file, given by its path from the project's root.
 fn read(file: &str) -> String {
     let path = Path::new(ROOT).join(file);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The files below a directory, as paths from the root of the project.
+/// Returns the sorted paths of all files below a directory, relative to the project's root.
 fn files(directory: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut directories = vec![PathBuf::from(directory)];
@@ -61,8 +60,9 @@ fn makefiles() -> String {
     format!("{makefile}\n{}", included.join("\n"))
 }
 
-/// The cells of the tables in a text, row by row; a `|` inside code does not separate cells.
-fn rows(text: &str) -> Vec<Vec<String>> {
+/// Returns the cells of all Markdown tables in `text`, row by row, with the header rows. A `|` inside code does not
+/// separate cells.
+fn table_rows(text: &str) -> Vec<Vec<String>> {
     let lines = text
         .lines()
         .filter(|line| line.starts_with('|') && !line.starts_with("|---"));
@@ -75,7 +75,7 @@ fn rows(text: &str) -> Vec<Vec<String>> {
                     '|' if !in_code => cells.push(String::new()),
                     _ => {
                         in_code ^= letter == '`';
-                        cells.last_mut().expect("one").push(letter);
+                        cells.last_mut().expect("a cell").push(letter);
                     }
                 }
             }
@@ -88,14 +88,14 @@ fn rows(text: &str) -> Vec<Vec<String>> {
 fn section<'a>(text: &'a str, heading: &str) -> &'a str {
     let start = text
         .find(&format!("\n{heading}\n"))
-        .unwrap_or_else(|| panic!("{heading}"));
+        .unwrap_or_else(|| panic!("no heading {heading:?}"));
     let body = &text[start + heading.len() + 2..];
     let level = heading.split(' ').next().expect("a level");
     let end = body.find(&format!("\n{level} ")).unwrap_or(body.len());
     &body[..end]
 }
 
-/// The texts in backticks.
-fn code(text: &str) -> Vec<String> {
+/// Returns each piece of text that is enclosed in backticks.
+fn code_spans(text: &str) -> Vec<String> {
     text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }

@@ -1,4 +1,4 @@
-//! The tables of the manual explain exactly the conditions, reasons and Events of the code.
+//! Checks that the manual's tables list exactly the status conditions, reasons and Events that the code has.
 
 use std::collections::BTreeSet;
 
@@ -6,24 +6,30 @@ use stellar_k8s::controller::model::conditions::{ConditionType, Reason};
 use stellar_k8s::controller::status::events::EventReason;
 use strum::VariantArray as _;
 
-use crate::{code, read, rows, section};
+use crate::{code_spans, read, section, table_rows};
 
 #[test]
-fn documented_reasons_equal_those_of_the_code() {
+fn documented_condition_reasons_match_the_code() {
     let text = read("docs/status.md");
-    let mut explained = BTreeSet::new();
+    let mut documented = BTreeSet::new();
+    // A row without a condition continues the row above.
     let mut condition = String::new();
-    for row in rows(section(&text, "## Conditions")).into_iter().skip(1) {
-        if let [name] = code(&row[0]).as_slice() {
+    for row in table_rows(section(&text, "## Conditions")).into_iter().skip(1) {
+        if let [name] = code_spans(&row[0]).as_slice() {
             condition.clone_from(name);
         }
-        explained.extend(code(&row[1]).into_iter().map(|reason| (condition.clone(), reason)));
+        documented.extend(
+            code_spans(&row[1])
+                .into_iter()
+                .map(|reason| (condition.clone(), reason)),
+        );
     }
-    let given = Reason::all().into_iter().map(|reason| {
+
+    let in_code = Reason::all().into_iter().map(|reason| {
         let condition = ConditionType::from(reason).as_str();
         (condition.to_owned(), reason.as_str().to_owned())
     });
-    // The released enums gain no variant.
+    // `Reason` is public and cannot gain variants, so it lacks these later reasons.
     let added = [
         ("Reconciling", "Ledger"),
         ("Stalled", "Ledger"),
@@ -38,47 +44,52 @@ fn documented_reasons_equal_those_of_the_code() {
         ("Stalled", "Reachable"),
     ];
     let added = added.map(|(condition, reason)| (condition.to_owned(), reason.to_owned()));
-    assert_eq!(explained, given.chain(added).collect());
+
+    assert_eq!(documented, in_code.chain(added).collect());
 }
 
-/// The variants of an enum that is private to the crate, from its source.
-fn variants(file: &str, name: &str) -> BTreeSet<String> {
+/// Reads the variant names of an enum from its source file, because the enum is private.
+fn enum_variants(file: &str, name: &str) -> BTreeSet<String> {
     let source = read(file);
     let (_, rest) = source.split_once(&format!("enum {name} {{")).expect("the enum");
-    let (variants, _) = rest.split_once('}').expect("its end");
-    let variants = variants.lines().filter(|line| !line.contains("//"));
-    let given = variants.filter_map(|line| line.trim().strip_suffix(','));
-    given.map(str::to_owned).collect()
+    let (body, _) = rest.split_once('}').expect("the end of the enum");
+    let lines = body.lines().filter(|line| !line.contains("//"));
+    let variants = lines.filter_map(|line| line.trim().strip_suffix(','));
+    variants.map(str::to_owned).collect()
+}
+
+/// Returns the names in backticks in one column of the table under `heading`.
+fn documented_names(page: &str, heading: &str, column: usize) -> BTreeSet<String> {
+    let rows = table_rows(section(&read(page), heading));
+    rows.iter().skip(1).flat_map(|row| code_spans(&row[column])).collect()
 }
 
 #[test]
-fn documented_reasons_of_problems_equal_those_of_the_code() {
-    let text = read("docs/status.md");
-    let table = rows(section(&text, "## Volumes and releases")).into_iter().skip(1);
-    let explained: BTreeSet<String> = table.flat_map(|row| code(&row[1])).collect();
-    assert_eq!(explained, variants("src/controller/model/problems.rs", "ProblemReason"));
+fn documented_volume_and_release_problems_match_the_code() {
+    let documented = documented_names("docs/status.md", "## Volumes and releases", 1);
+    let in_code = enum_variants("src/controller/model/problems.rs", "ProblemReason");
+
+    assert_eq!(documented, in_code);
 }
 
 #[test]
-fn documented_reasons_of_upgraded_equal_those_of_the_code() {
-    let given = variants("src/controller/model/upgrade_votes.rs", "UpgradedReason");
-    let text = read("docs/network-upgrades.md");
-    let table = rows(section(&text, "## Follow a vote")).into_iter().skip(1);
-    let explained: BTreeSet<String> = table.flat_map(|row| code(&row[0])).collect();
-    assert_eq!(explained, given);
+fn documented_reasons_of_the_upgraded_condition_match_the_code() {
+    let documented = documented_names("docs/network-upgrades.md", "## Follow a vote", 0);
+    let in_code = enum_variants("src/controller/model/upgrade_votes.rs", "UpgradedReason");
+
+    assert_eq!(documented, in_code);
 }
 
 #[test]
-fn documented_reasons_of_ledger_equal_those_of_the_code() {
-    let given = variants("src/controller/model/ledger_condition.rs", "LedgerReason");
-    let text = read("docs/recovery.md");
-    let table = rows(section(&text, "## The status")).into_iter().skip(1);
-    let explained: BTreeSet<String> = table.flat_map(|row| code(&row[0])).collect();
-    assert_eq!(explained, given);
+fn documented_reasons_of_the_ledger_condition_match_the_code() {
+    let documented = documented_names("docs/recovery.md", "## The status", 0);
+    let in_code = enum_variants("src/controller/model/ledger_condition.rs", "LedgerReason");
+
+    assert_eq!(documented, in_code);
 }
 
 #[test]
-fn documented_reasons_of_labelled_pods_are_in_the_code() {
+fn documented_reasons_of_user_managed_nodes_occur_in_the_code() {
     let modules = [
         "condition",
         "condition/core_state",
@@ -88,35 +99,34 @@ fn documented_reasons_of_labelled_pods_are_in_the_code() {
     let source = modules
         .map(|module| read(&format!("src/controller/user_managed/{module}.rs")))
         .concat();
-    let text = read("docs/own-statefulsets.md");
-    let table = rows(section(&text, "## Status")).into_iter().skip(1);
-    let explained: Vec<String> = table.flat_map(|row| code(&row[0])).collect();
-    assert!(!explained.is_empty());
-    for reason in explained {
+    let documented = documented_names("docs/own-statefulsets.md", "## Status", 0);
+
+    assert!(!documented.is_empty());
+    for reason in documented {
         let spellings = [format!("\"{reason}\""), format!("PeersReady::{reason}")];
-        assert!(spellings.iter().any(|one| source.contains(one)), "{reason}");
+        assert!(spellings.iter().any(|spelling| source.contains(spelling)), "{reason}");
     }
 }
 
 #[test]
-fn documented_events_equal_those_of_the_code() {
-    let text = read("docs/status.md");
-    let events = rows(section(&text, "## Events")).into_iter().skip(1);
-    let explained: BTreeSet<String> = events.flat_map(|row| code(&row[0])).collect();
-    let given: BTreeSet<String> = EventReason::VARIANTS
+fn documented_events_match_the_code() {
+    let documented = documented_names("docs/status.md", "## Events", 0);
+    let in_code: BTreeSet<String> = EventReason::VARIANTS
         .iter()
         .map(|reason| reason.as_str().to_owned())
         .chain(["SeedExposed".to_owned()])
         .collect();
+
     assert!(
-        given.is_subset(&explained),
-        "not explained: {:?}",
-        given.difference(&explained)
+        in_code.is_subset(&documented),
+        "not documented: {:?}",
+        in_code.difference(&documented)
     );
-    // The other Events report that a condition began.
-    let mut others = explained.difference(&given);
+
+    // Any other documented Event must be named after a condition's reason.
+    let mut others = documented.difference(&in_code);
     assert!(
         others.all(|event| Reason::all().iter().any(|reason| reason.as_str() == event)),
-        "{explained:?}"
+        "{documented:?}"
     );
 }

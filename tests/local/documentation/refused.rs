@@ -1,27 +1,29 @@
-//! `docs/import.md` names refused settings of existing StellarNodes and their alternatives. `check` must agree.
+//! `docs/import.md` lists settings of existing StellarNodes that this operator refuses, and what to write instead.
+//! These tests compare that list with `stellar-operator check`.
 
 use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::{code, read, rows, section};
+use crate::{code_spans, read, section, table_rows};
 
-/// Runs `check` on a validator with this part of a spec: whether it passes, and the output.
-fn check(part: &str) -> (bool, String) {
+/// Runs `check` on a valid validator, with a YAML fragment merged into its spec. Returns whether it passed, and stdout.
+fn check(fragment: &str) -> (bool, String) {
     let mut spec = json!({
         "nodeType": "Validator", "network": "testnet", "version": "26.0.1-3109.e78c97ed0.jammy",
         "validatorConfig": { "seedSecretRef": "validator-1-seed" },
     });
-    let part: Value = serde_saphyr::from_str(part).unwrap_or_else(|error| panic!("{part}: {error}"));
-    for (field, value) in part.as_object().expect("fields") {
+    let fragment: Value = serde_saphyr::from_str(fragment).unwrap_or_else(|error| panic!("{fragment}: {error}"));
+    for (field, value) in fragment.as_object().expect("fields") {
         match (spec[field].as_object_mut(), value.as_object()) {
-            (Some(present), Some(more)) => present.extend(more.clone()),
+            (Some(present), Some(added)) => present.extend(added.clone()),
             _ => spec[field] = value.clone(),
         }
     }
     let node = json!({
         "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "validator-1" }, "spec": spec,
     });
+
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("node.yaml");
     std::fs::write(&file, node.to_string()).expect("a file");
@@ -29,7 +31,7 @@ fn check(part: &str) -> (bool, String) {
         .arg("check")
         .arg(&file)
         .output()
-        .expect("it runs");
+        .expect("the program runs");
     (
         output.status.success(),
         String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -39,33 +41,46 @@ fn check(part: &str) -> (bool, String) {
 #[test]
 fn documented_refusals_are_refused_and_their_alternatives_pass() {
     let page = read("docs/import.md");
-    let table = rows(section(&page, "## StellarNodes in use"));
+    let table = table_rows(section(&page, "## StellarNodes in use"));
     assert!(table.len() > 8, "{table:?}");
+
     for row in table.into_iter().skip(1) {
-        let [before, why, after] = row.as_slice() else {
+        let [refused, explanation, alternative] = row.as_slice() else {
             panic!("{row:?}")
         };
-        let [before, field, after] = [before, why, after].map(|cell| code(cell).into_iter().next().expect("code"));
-        let (passes, said) = check(&before);
-        let named = said.lines().any(|line| line.contains(&format!("error: {field}: ")));
-        assert!(!passes && named, "{before}: the refusal names {field}: {said}");
-        let (passes, said) = check(&after);
-        assert!(passes, "{after}: {said}");
+        let first_code_span = |cell: &str| code_spans(cell).into_iter().next().expect("code in the cell");
+        let refused = first_code_span(refused);
+        let field = first_code_span(explanation);
+        let alternative = first_code_span(alternative);
+
+        let (passes, stdout) = check(&refused);
+        let names_field = stdout.lines().any(|line| line.contains(&format!("error: {field}: ")));
+        assert!(
+            !passes && names_field,
+            "{refused}: expected an error for {field}: {stdout}"
+        );
+
+        let (passes, stdout) = check(&alternative);
+        assert!(passes, "{alternative}: {stdout}");
     }
 }
 
 #[test]
-fn fields_of_unsupported_features_are_unknown() {
+fn documented_unsupported_fields_are_refused_as_unknown() {
     let page = read("docs/import.md");
-    let last = section(&page, "## StellarNodes in use")
+    let paragraph = section(&page, "## StellarNodes in use")
         .split("Fields for what this operator does not do")
         .nth(1)
         .expect("a paragraph");
-    let fields: Vec<String> = code(last).into_iter().filter(|word| !word.contains(' ')).collect();
+    let fields: Vec<String> = code_spans(paragraph)
+        .into_iter()
+        .filter(|word| !word.contains(' '))
+        .collect();
     assert!(fields.len() > 8, "{fields:?}");
+
     for field in fields {
-        let (passes, said) = check(&format!("{field}: {{}}"));
-        let named = said.contains(&format!("error: spec.{field}: unknown field"));
-        assert!(!passes && named, "{field}: {said}");
+        let (passes, stdout) = check(&format!("{field}: {{}}"));
+        let names_field = stdout.contains(&format!("error: spec.{field}: unknown field"));
+        assert!(!passes && names_field, "{field}: {stdout}");
     }
 }

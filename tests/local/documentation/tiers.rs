@@ -1,12 +1,13 @@
-//! Each test belongs to a tier.
+//! Checks that no test program is forgotten. A tier is `make test`, `.ci/run` or `make test-all`, and its steps are
+//! make targets.
 
 use crate::{files, makefiles, read};
 
-/// Prints figures and promises nothing: `make scale` is a benchmark.
+/// The only program that no tier has to run, because it just prints measurements.
 const BENCHMARK: &str = "scale";
 
 #[test]
-fn a_tier_runs_each_test_program_that_cargo_test_leaves_out() {
+fn some_tier_runs_every_test_program_that_cargo_test_skips() {
     let makefiles = makefiles();
     let scripts = makefiles.clone() + &read(".ci/run");
     let steps = steps_of_tiers(&scripts);
@@ -20,13 +21,18 @@ fn a_tier_runs_each_test_program_that_cargo_test_leaves_out() {
     for program in manifest["test"].as_array().expect("test programs") {
         let name = program["name"].as_str().expect("a name");
         let is_run = recipes.iter().any(|recipe| recipe.contains(&format!("--test {name}")));
-        let is_left_out = program.get("test").is_some();
+        // Only `test = false` is ever written.
+        let is_skipped_by_cargo = program.get("test").is_some();
         assert!(
-            is_run || !is_left_out || name == BENCHMARK,
+            is_run || !is_skipped_by_cargo || name == BENCHMARK,
             "no step of a tier runs {name}"
         );
     }
-    // Cargo does not search these folders, so a program without an entry would never run.
+}
+
+/// Cargo does not search these folders, so a program without an entry would never run.
+#[test]
+fn every_test_program_is_listed_in_cargo_toml() {
     for file in files("tests").iter().filter(|file| is_test_program(file)) {
         assert!(
             read("Cargo.toml").contains(file),
@@ -55,6 +61,7 @@ fn steps_of_tiers(scripts: &str) -> Vec<&str> {
     steps
 }
 
+/// Whether `file` is `tests/*/NAME.rs` or `tests/*/*/main.rs`.
 fn is_test_program(file: &str) -> bool {
     match file.split('/').collect::<Vec<_>>()[..] {
         [_, _, name] => name.ends_with(".rs"),

@@ -1,11 +1,11 @@
-//! Edits the JSON of reviews of a real API server.
+//! Generates request bodies by editing the JSON of captured reviews.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use serde_json::{Map, Value, json};
 
-use crate::inputs::{Body, bodies};
-use crate::values::{TWICE, any_json, field, name, write};
+use crate::inputs::{Body, captured_bodies};
+use crate::values::{DUPLICATE_KEY, any_json, field, name, to_body};
 
 /// The edited parts of a review; a repeated part is edited more often.
 const PARTS: [&str; 14] = [
@@ -25,9 +25,9 @@ const PARTS: [&str; 14] = [
     "/request/oldObject/spec",
 ];
 
-/// The part of a review and the value in it that is edited.
+/// Selects a random value within one of the [`PARTS`] of a review.
 #[derive(Clone, Debug)]
-struct Place {
+struct Location {
     part: &'static str,
     value: Index,
 }
@@ -35,15 +35,15 @@ struct Place {
 /// An edit of a review.
 #[derive(Clone, Debug)]
 enum Edit {
-    /// Sets a field that the rules read, in the object or in the old object.
+    /// Sets a field that the rules read: in the old object if the flag is true, and otherwise in the new object.
     Set(bool, &'static str, Value),
-    Replace(Place, Value),
-    Copy(Place, Place),
-    Remove(Place, Index),
-    Rename(Place, Index, String),
-    Insert(Place, Index, String, Value),
+    Replace(Location, Value),
+    Copy(Location, Location),
+    Remove(Location, Index),
+    Rename(Location, Index, String),
+    Insert(Location, Index, String, Value),
     /// Duplicates an entry of a list or a key of an object.
-    Repeat(Place, Index),
+    Repeat(Location, Index),
     /// Copies the object to the old object, so that later edits are the changes of an update.
     Update,
 }
@@ -51,39 +51,43 @@ enum Edit {
 impl Edit {
     fn apply(&self, review: &mut Value) {
         match self {
-            Self::Set(old, field, value) => {
-                let object = if *old { "/request/oldObject" } else { "/request/object" };
+            Self::Set(in_old_object, field, value) => {
+                let object = if *in_old_object {
+                    "/request/oldObject"
+                } else {
+                    "/request/object"
+                };
                 if let Some(object) = review.pointer_mut(object) {
-                    set(object, field, value.clone());
+                    set_field(object, field, value.clone());
                 }
             }
-            Self::Replace(place, value) => *place.find(review) = value.clone(),
+            Self::Replace(location, value) => *location.find(review) = value.clone(),
             Self::Copy(from, to) => {
                 let copy = from.find(review).clone();
                 *to.find(review) = copy;
             }
-            Self::Remove(place, entry) => match place.collection(review) {
+            Self::Remove(location, entry) => match location.collection(review) {
                 Value::Array(list) if !list.is_empty() => drop(list.remove(entry.index(list.len()))),
-                Value::Object(map) => drop(key(map, entry).and_then(|key| map.remove(&key))),
+                Value::Object(map) => drop(key_at(map, entry).and_then(|key| map.remove(&key))),
                 _ => {}
             },
-            Self::Rename(place, entry, name) => {
-                if let Value::Object(map) = place.collection(review)
-                    && let Some(value) = key(map, entry).and_then(|key| map.remove(&key))
+            Self::Rename(location, entry, name) => {
+                if let Value::Object(map) = location.collection(review)
+                    && let Some(value) = key_at(map, entry).and_then(|key| map.remove(&key))
                 {
                     map.insert(name.clone(), value);
                 }
             }
-            Self::Insert(place, entry, name, value) => match place.collection(review) {
+            Self::Insert(location, entry, name, value) => match location.collection(review) {
                 Value::Array(list) => list.insert(entry.index(list.len() + 1), value.clone()),
                 Value::Object(map) => drop(map.insert(name.clone(), value.clone())),
                 _ => {}
             },
-            Self::Repeat(place, entry) => match place.collection(review) {
+            Self::Repeat(location, entry) => match location.collection(review) {
                 Value::Array(list) if !list.is_empty() => list.push(list[entry.index(list.len())].clone()),
                 Value::Object(map) => {
-                    if let Some(key) = key(map, entry) {
-                        map.insert(format!("{TWICE}{key}"), map[&key].clone());
+                    if let Some(key) = key_at(map, entry) {
+                        map.insert(format!("{DUPLICATE_KEY}{key}"), map[&key].clone());
                     }
                 }
                 _ => {}
@@ -99,7 +103,7 @@ impl Edit {
     }
 }
 
-impl Place {
+impl Location {
     fn find<'a>(&self, review: &'a mut Value) -> &'a mut Value {
         self.find_among(review, |_| true)
     }
@@ -108,17 +112,17 @@ impl Place {
         self.find_among(review, |value| value.is_object() || value.is_array())
     }
 
-    fn find_among<'a>(&self, review: &'a mut Value, wanted: fn(&Value) -> bool) -> &'a mut Value {
+    fn find_among<'a>(&self, review: &'a mut Value, is_candidate: fn(&Value) -> bool) -> &'a mut Value {
         let part = if review.pointer(self.part).is_some() {
             self.part
         } else {
             ""
         };
         let Some(part) = review.pointer_mut(part) else {
-            unreachable!("the whole always exists");
+            unreachable!("the empty pointer always exists");
         };
         let mut found = Vec::new();
-        walk(part, &mut Vec::new(), &mut found, wanted);
+        walk(part, &mut Vec::new(), &mut found, is_candidate);
         let Some(path) = found.get(self.value.index(found.len().max(1))) else {
             return part;
         };
@@ -130,9 +134,10 @@ impl Place {
     }
 }
 
-/// Finds the paths to all wanted values, each as indices of entries. `managedFields` counts as one value.
-fn walk(value: &Value, path: &mut Vec<usize>, found: &mut Vec<Vec<usize>>, wanted: fn(&Value) -> bool) {
-    if wanted(value) {
+/// Collects the path of each candidate value, as the index of the entry at each level. Does not descend into
+/// `managedFields`.
+fn walk(value: &Value, path: &mut Vec<usize>, found: &mut Vec<Vec<usize>>, is_candidate: fn(&Value) -> bool) {
+    if is_candidate(value) {
         found.push(path.clone());
     }
     let parts: Vec<&Value> = match value {
@@ -145,17 +150,17 @@ fn walk(value: &Value, path: &mut Vec<usize>, found: &mut Vec<Vec<usize>>, wante
     };
     for (step, part) in parts.into_iter().enumerate() {
         path.push(step);
-        walk(part, path, found, wanted);
+        walk(part, path, found, is_candidate);
         path.pop();
     }
 }
 
-fn key(map: &Map<String, Value>, entry: &Index) -> Option<String> {
+fn key_at(map: &Map<String, Value>, entry: &Index) -> Option<String> {
     map.keys().nth(entry.index(map.len().max(1))).cloned()
 }
 
 /// Writes a field and the missing objects above it. A value that is no object stays, and the field is not written.
-pub(crate) fn set(mut object: &mut Value, pointer: &str, value: Value) {
+pub(crate) fn set_field(mut object: &mut Value, pointer: &str, value: Value) {
     for token in pointer.split('/').skip(1) {
         if object.is_null() {
             *object = json!({});
@@ -168,20 +173,20 @@ pub(crate) fn set(mut object: &mut Value, pointer: &str, value: Value) {
 
 /// Captured reviews with edits that keep valid JSON.
 pub(crate) fn edited() -> BoxedStrategy<Body> {
-    let reviews = bodies()
+    let reviews = captured_bodies()
         .into_iter()
         .map(|body| serde_json::from_slice(&body.0).expect("JSON"));
     let reviews: Vec<Value> = reviews.collect();
-    let place = || (select(PARTS.to_vec()), any::<Index>()).prop_map(|(part, value)| Place { part, value });
+    let location = || (select(PARTS.to_vec()), any::<Index>()).prop_map(|(part, value)| Location { part, value });
     let at = any::<Index>;
     let edit = prop_oneof![
-        8 => (prop::bool::weighted(0.2), field()).prop_map(|(old, (field, value))| Edit::Set(old, field, value)),
-        3 => (place(), any_json()).prop_map(|(place, value)| Edit::Replace(place, value)),
-        1 => (place(), place()).prop_map(|(from, to)| Edit::Copy(from, to)),
-        3 => (place(), at()).prop_map(|(place, entry)| Edit::Remove(place, entry)),
-        1 => (place(), at(), name()).prop_map(|(place, entry, name)| Edit::Rename(place, entry, name)),
-        3 => (place(), at(), name(), any_json()).prop_map(|(place, entry, name, value)| Edit::Insert(place, entry, name, value)),
-        1 => (place(), at()).prop_map(|(place, entry)| Edit::Repeat(place, entry)),
+        8 => (prop::bool::weighted(0.2), field()).prop_map(|(in_old_object, (field, value))| Edit::Set(in_old_object, field, value)),
+        3 => (location(), any_json()).prop_map(|(location, value)| Edit::Replace(location, value)),
+        1 => (location(), location()).prop_map(|(from, to)| Edit::Copy(from, to)),
+        3 => (location(), at()).prop_map(|(location, entry)| Edit::Remove(location, entry)),
+        1 => (location(), at(), name()).prop_map(|(location, entry, name)| Edit::Rename(location, entry, name)),
+        3 => (location(), at(), name(), any_json()).prop_map(|(location, entry, name, value)| Edit::Insert(location, entry, name, value)),
+        1 => (location(), at()).prop_map(|(location, entry)| Edit::Repeat(location, entry)),
         2 => Just(Edit::Update),
     ];
     (select(reviews), prop::collection::vec(edit, 1..6))
@@ -189,7 +194,7 @@ pub(crate) fn edited() -> BoxedStrategy<Body> {
             for edit in edits {
                 edit.apply(&mut review);
             }
-            write(&review)
+            to_body(&review)
         })
         .boxed()
 }

@@ -1,4 +1,4 @@
-//! The inputs of the webhook: random bytes, and changed reviews of a real API server.
+//! Generates request bodies at the level of bytes: random bytes, and captured reviews with damaged bytes.
 
 use std::fmt;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-use crate::values::{any_json, write};
+use crate::values::{any_json, to_body};
 
 /// The body of a request.
 #[derive(Clone)]
@@ -21,7 +21,7 @@ impl fmt::Debug for Body {
 }
 
 /// The reviews in `tests/data/reviews`, sorted by name.
-pub(crate) fn captured() -> Vec<(String, Body)> {
+pub(crate) fn captured_reviews() -> Vec<(String, Body)> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/reviews");
     let mut reviews: Vec<(String, Body)> = std::fs::read_dir(directory)
         .expect("tests/data/reviews")
@@ -32,17 +32,17 @@ pub(crate) fn captured() -> Vec<(String, Body)> {
             (name, Body(std::fs::read(&path).expect("a review")))
         })
         .collect();
-    reviews.sort_by(|one, other| one.0.cmp(&other.0));
+    reviews.sort_by(|(left, _), (right, _)| left.cmp(right));
     reviews
 }
 
-pub(crate) fn bodies() -> Vec<Body> {
-    captured().into_iter().map(|(_, body)| body).collect()
+pub(crate) fn captured_bodies() -> Vec<Body> {
+    captured_reviews().into_iter().map(|(_, body)| body).collect()
 }
 
 /// Random bytes, alone or in place of a part of a review.
 pub(crate) fn bytes() -> BoxedStrategy<Body> {
-    let any = || prop::collection::vec(any::<u8>(), 0..400);
+    let random_bytes = || prop::collection::vec(any::<u8>(), 0..400);
     let tokens = [
         "{",
         "}",
@@ -65,21 +65,29 @@ pub(crate) fn bytes() -> BoxedStrategy<Body> {
         "\u{feff}",
     ];
     let words = prop::collection::vec(select(tokens.to_vec()), 0..100).prop_map(|words| words.concat().into_bytes());
-    let request = prop_oneof![any(), words.clone(), any_json().prop_map(|value| write(&value).0)].prop_map(|request| {
+    let request = prop_oneof![
+        random_bytes(),
+        words.clone(),
+        any_json().prop_map(|value| to_body(&value).0)
+    ]
+    .prop_map(|request| {
         let head = br#"{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/v1","request":"#;
         [head.as_slice(), &request, b"}"].concat()
     });
-    prop_oneof![any(), words, request].prop_map(Body).boxed()
+    prop_oneof![random_bytes(), words, request].prop_map(Body).boxed()
 }
 
-/// Damage of the bytes of a body.
+/// A change to the bytes of a body.
 #[derive(Clone, Debug)]
 enum Damage {
+    /// Flips this bit of a byte.
     Flip(Index, u32),
+    /// Removes this many bytes.
     Cut(Index, usize),
     Insert(Index, Vec<u8>),
+    /// Copies this many bytes from the first position to the second.
     Repeat(Index, usize, Index),
-    End(Index),
+    Truncate(Index),
 }
 
 impl Damage {
@@ -105,7 +113,7 @@ impl Damage {
                 let to = to.index(size + 1);
                 body.splice(to..to, repeated);
             }
-            Self::End(at) => body.truncate(at.index(size + 1)),
+            Self::Truncate(at) => body.truncate(at.index(size + 1)),
         }
     }
 }
@@ -120,9 +128,9 @@ pub(crate) fn damaged() -> BoxedStrategy<Body> {
         2 => (at(), prop::collection::vec(any::<u8>(), 1..8)).prop_map(|(at, bytes)| Damage::Insert(at, bytes)),
         2 => (at(), "[ -~]{1,8}").prop_map(|(at, text)| Damage::Insert(at, text.into_bytes())),
         2 => (at(), 1..200_usize, at()).prop_map(|(from, length, to)| Damage::Repeat(from, length, to)),
-        1 => at().prop_map(Damage::End),
+        1 => at().prop_map(Damage::Truncate),
     ];
-    (select(bodies()), prop::collection::vec(damage, 1..3))
+    (select(captured_bodies()), prop::collection::vec(damage, 1..3))
         .prop_map(|(Body(mut body), damages)| {
             for damage in damages {
                 damage.apply(&mut body);

@@ -1,17 +1,18 @@
-//! Fuzzes the webhook's functions: no input causes a panic, and every answer keeps the promises.
+//! Fuzzes the admission webhook's `mutate` and `validate`: no input may cause a panic, or a response that breaks the
+//! rules in `invariants`. Most inputs derive from reviews captured from a real API server.
 //!
-//! `STELLAR_FUZZ_INPUTS` sets the number of inputs, `STELLAR_FUZZ_SEED` repeats a run. A failing input is shrunk and
-//! its body written to a file.
+//! `STELLAR_FUZZ_INPUTS` sets the number of inputs, and `STELLAR_FUZZ_SEED` repeats a run. A failing input is shrunk,
+//! and its body is written to a file.
 
 #![allow(clippy::expect_used)]
 
 mod edits;
-mod guests;
 mod inputs;
-mod promises;
+mod invariants;
+mod user_managed;
 mod values;
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -21,8 +22,8 @@ use std::thread;
 use std::time::Instant;
 
 use inputs::Body;
+use invariants::{Outcome, check_invariants};
 use kube::ResourceExt as _;
-use promises::{Outcome, keep};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 use serde_json::Value;
@@ -30,108 +31,106 @@ use stellar_k8s::admission::context::{Context, NoContext};
 use stellar_k8s::admission::reviewer::Rules;
 use stellar_k8s::crd::StellarNode;
 
-/// The default number of inputs.
-const EVERY_DAY: usize = 4000;
+const DEFAULT_INPUTS: usize = 4000;
 /// The inputs are divided into this many parts on every machine, so that a seed means the same inputs everywhere.
 const THREADS: usize = 8;
-/// The most attempts to shrink a failing input.
-const SHRINK: u32 = 2000;
+const MAX_SHRINK_ITERATIONS: u32 = 2000;
 
-/// A source of inputs.
+/// A generator of request bodies, and the check for their responses.
 struct Source {
     name: &'static str,
     inputs: fn() -> BoxedStrategy<Body>,
-    promises: fn(&Rules, &[u8]) -> Result<Outcome, TestCaseError>,
+    check: fn(&Rules, &[u8]) -> Result<Outcome, TestCaseError>,
     /// The share of this source in tenths.
     tenths: usize,
-    /// The least percentages of useful inputs; below them the source makes mostly garbage.
-    at_least: AtLeast,
+    min_percent: MinPercent,
 }
 
-struct AtLeast {
+/// The minimum percentage of inputs with each [`Outcome`]. A source that falls below generates mostly garbage.
+struct MinPercent {
     readable: usize,
     patched: usize,
     denied: usize,
-    both_allowed: usize,
+    patched_and_allowed: usize,
 }
 
 const SOURCES: [Source; 4] = [
     Source {
         name: "labelled",
-        inputs: guests::inputs,
-        promises: guests::keep,
+        inputs: user_managed::inputs,
+        check: user_managed::check_invariants,
         tenths: 1,
-        at_least: AtLeast {
+        min_percent: MinPercent {
             readable: 100,
             patched: 40,
             denied: 5,
-            both_allowed: 20,
+            patched_and_allowed: 20,
         },
     },
     Source {
         name: "bytes",
         inputs: inputs::bytes,
-        promises: keep,
+        check: check_invariants,
         tenths: 1,
-        at_least: AtLeast {
+        min_percent: MinPercent {
             readable: 0,
             patched: 0,
             denied: 0,
-            both_allowed: 0,
+            patched_and_allowed: 0,
         },
     },
     Source {
         name: "damaged",
         inputs: inputs::damaged,
-        promises: keep,
+        check: check_invariants,
         tenths: 3,
-        at_least: AtLeast {
+        min_percent: MinPercent {
             readable: 25,
             patched: 8,
             denied: 2,
-            both_allowed: 6,
+            patched_and_allowed: 6,
         },
     },
     Source {
         name: "edited",
         inputs: edits::edited,
-        promises: keep,
+        check: check_invariants,
         tenths: 5,
-        at_least: AtLeast {
+        min_percent: MinPercent {
             readable: 70,
             patched: 20,
             denied: 10,
-            both_allowed: 12,
+            patched_and_allowed: 12,
         },
     },
 ];
 
 /// A context with the StellarNodes of the captured reviews.
-struct Known(Vec<StellarNode>);
+struct CapturedNodes(Vec<StellarNode>);
 
-impl Known {
-    fn captured() -> Self {
+impl CapturedNodes {
+    fn load() -> Self {
         let object = |(_, body): (String, Body)| {
             let review: Value = serde_json::from_slice(&body.0).expect("JSON");
             serde_json::from_value(review["request"]["object"].clone()).ok()
         };
-        let nodes: Vec<StellarNode> = inputs::captured().into_iter().filter_map(object).collect();
+        let nodes: Vec<StellarNode> = inputs::captured_reviews().into_iter().filter_map(object).collect();
         assert!(nodes.len() >= 8, "{} StellarNodes", nodes.len());
         Self(nodes)
     }
 }
 
-impl Context for Known {
+impl Context for CapturedNodes {
     fn node(&self, namespace: &str, name: &str) -> Option<StellarNode> {
-        let wanted = |node: &&StellarNode| node.namespace().as_deref() == Some(namespace) && node.name_any() == name;
-        self.0.iter().find(wanted).cloned()
+        let is_match = |node: &&StellarNode| node.namespace().as_deref() == Some(namespace) && node.name_any() == name;
+        self.0.iter().find(is_match).cloned()
     }
 
     fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
-        let wanted = |node: &&StellarNode| {
+        let is_match = |node: &&StellarNode| {
             node.namespace().as_deref() == Some(namespace) && node.spec.validator_config.is_some()
         };
-        self.0.iter().filter(wanted).for_each(visit);
+        self.0.iter().filter(is_match).for_each(visit);
     }
 }
 
@@ -143,19 +142,19 @@ struct Counts {
     patched: AtomicUsize,
     denied: AtomicUsize,
     warned: AtomicUsize,
-    /// Patched and allowed: these prove that an accepted review is accepted after its patch as well.
-    both_allowed: AtomicUsize,
+    /// These inputs test that an accepted review is still accepted after its patch.
+    patched_and_allowed: AtomicUsize,
 }
 
 impl Counts {
     fn add(&self, outcome: Outcome) {
-        let count = |counter: &AtomicUsize, is: bool| counter.fetch_add(usize::from(is), Ordering::Relaxed);
+        let count = |counter: &AtomicUsize, applies: bool| counter.fetch_add(usize::from(applies), Ordering::Relaxed);
         count(&self.inputs, true);
         count(&self.readable, outcome.readable);
         count(&self.patched, outcome.patched);
         count(&self.denied, outcome.denied);
         count(&self.warned, outcome.warned);
-        count(&self.both_allowed, outcome.patched && !outcome.denied);
+        count(&self.patched_and_allowed, outcome.patched && !outcome.denied);
     }
 
     fn all(&self) -> [usize; 6] {
@@ -165,19 +164,23 @@ impl Counts {
             &self.patched,
             &self.denied,
             &self.warned,
-            &self.both_allowed,
+            &self.patched_and_allowed,
         ];
         counters.map(|counter| counter.load(Ordering::Relaxed))
     }
 
-    /// The outcomes that were too rare.
-    fn too_few(&self, at_least: &AtLeast) -> Vec<String> {
-        let [inputs, readable, patched, denied, _, both_allowed] = self.all();
+    /// Returns a message for each outcome that was too rare.
+    fn rare_outcomes(&self, min_percent: &MinPercent) -> Vec<String> {
+        let [inputs, readable, patched, denied, _, patched_and_allowed] = self.all();
         [
-            ("readable", readable, at_least.readable),
-            ("patched", patched, at_least.patched),
-            ("denied", denied, at_least.denied),
-            ("patched and allowed", both_allowed, at_least.both_allowed),
+            ("readable", readable, min_percent.readable),
+            ("patched", patched, min_percent.patched),
+            ("denied", denied, min_percent.denied),
+            (
+                "patched and allowed",
+                patched_and_allowed,
+                min_percent.patched_and_allowed,
+            ),
         ]
         .into_iter()
         .filter(|(_, found, percent)| found * 100 < inputs * percent)
@@ -186,7 +189,7 @@ impl Counts {
     }
 }
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(
         text.parse()
@@ -194,71 +197,85 @@ fn number(variable: &str) -> Option<u64> {
     )
 }
 
-#[test]
-fn every_answer_is_well_formed_and_consistent() {
-    let inputs = number("STELLAR_FUZZ_INPUTS").map_or(EVERY_DAY, |inputs| inputs as usize);
-    let seed = number("STELLAR_FUZZ_SEED").unwrap_or_else(|| RandomState::new().build_hasher().finish());
-    let rules = [Rules::new(Arc::new(NoContext)), Rules::new(Arc::new(Known::captured()))];
-    let begin = Instant::now();
-    let mut table = format!("{:10}", "");
-    for head in ["inputs", "readable", "patched", "denied", "warned", "both"] {
-        let _ = write!(table, "{head:>10}");
+fn table_row(label: &str, cells: [impl Display; 6]) -> String {
+    let mut row = format!("{label:10}");
+    for cell in cells {
+        let _ = write!(row, "{cell:>10}");
     }
-    let mut total = [0; 6];
+    row
+}
+
+#[test]
+fn fuzzed_requests_cause_no_panic_and_get_valid_responses() {
+    let inputs = env_number("STELLAR_FUZZ_INPUTS").map_or(DEFAULT_INPUTS, |inputs| inputs as usize);
+    let seed = env_number("STELLAR_FUZZ_SEED").unwrap_or_else(|| RandomState::new().build_hasher().finish());
+    let rules = [
+        Rules::new(Arc::new(NoContext)),
+        Rules::new(Arc::new(CapturedNodes::load())),
+    ];
+
+    let started = Instant::now();
+    let mut table = vec![table_row(
+        "",
+        ["inputs", "readable", "patched", "denied", "warned", "both"],
+    )];
+    let mut totals = [0; 6];
     let mut problems = Vec::new();
     for (index, source) in SOURCES.iter().enumerate() {
         let counts = Counts::default();
-        let wanted = (inputs * source.tenths).div_ceil(10);
-        problems.extend(run(source, &rules, wanted, [seed, index as u64], &counts));
+        let share = (inputs * source.tenths).div_ceil(10);
+        problems.extend(fuzz_source(source, &rules, share, [seed, index as u64], &counts));
         if problems.is_empty() {
-            problems = counts.too_few(&source.at_least);
+            problems = counts.rare_outcomes(&source.min_percent);
         }
-        let _ = write!(table, "\n{:10}", source.name);
-        for (sum, count) in total.iter_mut().zip(counts.all()) {
-            *sum += count;
-            let _ = write!(table, "{count:>10}");
+
+        table.push(table_row(source.name, counts.all()));
+        for (total, count) in totals.iter_mut().zip(counts.all()) {
+            *total += count;
         }
     }
-    let _ = write!(table, "\n{:10}", "all");
-    for sum in total {
-        let _ = write!(table, "{sum:>10}");
-    }
+
+    table.push(table_row("all", totals));
     eprintln!(
-        "{table}\nboth: patched and allowed; {:.1} s, STELLAR_FUZZ_SEED={seed}",
-        begin.elapsed().as_secs_f64()
+        "{}\nboth: patched and allowed; {:.1} s, STELLAR_FUZZ_SEED={seed}",
+        table.join("\n"),
+        started.elapsed().as_secs_f64()
     );
+
+    let [tried, ..] = totals;
     assert!(problems.is_empty(), "{}\nSTELLAR_FUZZ_SEED={seed}", problems.join("\n"));
-    assert!(total[0] >= inputs, "only {} of {inputs} inputs were tried", total[0]);
+    assert!(tried >= inputs, "only {tried} of {inputs} inputs were tried");
 }
 
-/// Tries this many inputs; returns the failures.
-fn run(source: &Source, rules: &[Rules; 2], inputs: usize, seed: [u64; 2], counts: &Counts) -> Vec<String> {
+/// Checks `inputs` inputs from `source`, each against one of the two `rules`. Returns the failure messages.
+fn fuzz_source(source: &Source, rules: &[Rules; 2], inputs: usize, seed: [u64; 2], counts: &Counts) -> Vec<String> {
     // The number, from 1, of the thread that failed first. It shrinks its input while the others stop.
     let failed = AtomicUsize::new(0);
     let try_part = |part: usize| {
         let mut bytes = [0; 32];
-        for (place, number) in bytes.chunks_mut(8).zip([seed[0], seed[1], part as u64]) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (chunk, number) in bytes.chunks_mut(8).zip([seed[0], seed[1], part as u64]) {
+            chunk.copy_from_slice(&number.to_le_bytes());
         }
         let cases = inputs / THREADS + usize::from(part <= inputs % THREADS);
         let config = Config {
             cases: u32::try_from(cases).expect("fewer inputs"),
             failure_persistence: None,
-            max_shrink_iters: SHRINK,
+            max_shrink_iters: MAX_SHRINK_ITERATIONS,
             ..Config::default()
         };
+
         let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
-        let tried = runner.run(&((source.inputs)(), any::<bool>()), |(body, known)| {
+        let run_result = runner.run(&((source.inputs)(), any::<bool>()), |(body, has_context)| {
             if ![0, part].contains(&failed.load(Ordering::Relaxed)) {
                 return Ok(());
             }
-            let rules = &rules[usize::from(known)];
-            let kept = catch_unwind(AssertUnwindSafe(|| (source.promises)(rules, &body.0))).unwrap_or_else(|panic| {
-                let said = panic.downcast_ref::<String>().map(String::as_str);
-                let said = said.or_else(|| panic.downcast_ref::<&str>().copied());
-                Err(TestCaseError::fail(format!("a panic: {}", said.unwrap_or_default())))
+            let rules = &rules[usize::from(has_context)];
+            let result = catch_unwind(AssertUnwindSafe(|| (source.check)(rules, &body.0))).unwrap_or_else(|panic| {
+                let message = panic.downcast_ref::<String>().map(String::as_str);
+                let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+                Err(TestCaseError::fail(format!("a panic: {}", message.unwrap_or_default())))
             });
-            match kept {
+            match result {
                 Ok(outcome) => counts.add(outcome),
                 Err(error) => {
                     let _ = failed.compare_exchange(0, part, Ordering::Relaxed, Ordering::Relaxed);
@@ -267,17 +284,22 @@ fn run(source: &Source, rules: &[Rules; 2], inputs: usize, seed: [u64; 2], count
             }
             Ok(())
         });
-        match tried {
+
+        match run_result {
             Ok(()) => None,
-            Err(TestError::Fail(why, (body, known))) => {
+            Err(TestError::Fail(reason, (body, has_context))) => {
                 let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("fuzz-{}", source.name));
                 std::fs::write(&file, &body.0).expect("the body is written");
                 let file = file.display();
-                Some(format!("{}, known {known}: {why}\n{body:?}\nin {file}", source.name))
+                Some(format!(
+                    "{}, with context {has_context}: {reason}\n{body:?}\nin {file}",
+                    source.name
+                ))
             }
-            Err(TestError::Abort(why)) => Some(why.to_string()),
+            Err(TestError::Abort(reason)) => Some(reason.to_string()),
         }
     };
+
     thread::scope(|scope| {
         let parts: Vec<_> = (1..=THREADS).map(|part| scope.spawn(move || try_part(part))).collect();
         let ended = parts
@@ -288,11 +310,14 @@ fn run(source: &Source, rules: &[Rules; 2], inputs: usize, seed: [u64; 2], count
 }
 
 #[test]
-fn captured_reviews_are_answered() {
+fn captured_reviews_are_patched_and_denied_as_expected() {
     let rules = Rules::new(Arc::new(NoContext));
-    let (mut patched, mut denied, mut others) = (Vec::new(), Vec::new(), 0);
-    for (name, body) in inputs::captured() {
-        let outcome = keep(&rules, &body.0).expect("the answers keep the promises");
+
+    let mut patched = Vec::new();
+    let mut denied = Vec::new();
+    let mut allowed_unchanged = 0;
+    for (name, body) in inputs::captured_reviews() {
+        let outcome = check_invariants(&rules, &body.0).expect(&name);
         assert!(outcome.readable, "{name}");
         if outcome.patched {
             patched.push(name.clone());
@@ -300,10 +325,11 @@ fn captured_reviews_are_answered() {
         if outcome.denied {
             denied.push(name);
         } else if !outcome.patched {
-            others += 1;
+            allowed_unchanged += 1;
         }
     }
-    let expected = [
+
+    let expected_patched = [
         "node-create",
         "node-port-http",
         "node-port-too-large",
@@ -317,7 +343,7 @@ fn captured_reviews_are_answered() {
         "set-ports-clash",
         "set-update",
     ];
-    assert_eq!(patched, expected);
+    assert_eq!(patched, expected_patched);
     assert_eq!(
         denied,
         [
@@ -327,5 +353,5 @@ fn captured_reviews_are_answered() {
             "set-ports-clash"
         ]
     );
-    assert!(others >= 10, "{others}");
+    assert!(allowed_unchanged >= 10, "{allowed_unchanged}");
 }

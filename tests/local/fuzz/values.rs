@@ -1,4 +1,4 @@
-//! Fields that the rules read, and values of every type, including those that only JSON text can express.
+//! Generates field names and JSON values for edits, including JSON that [`Value`] cannot represent.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -9,7 +9,7 @@ use crate::inputs::Body;
 /// A string with this prefix is written into the body without quotes: JSON that [`Value`] cannot hold.
 const RAW: &str = "\u{1}raw:";
 /// A key with this prefix is written without the prefix, which makes a duplicate key.
-pub(crate) const TWICE: &str = "\u{1}twice:";
+pub(crate) const DUPLICATE_KEY: &str = "\u{1}twice:";
 
 /// Fields that the rules read, below an object.
 const FIELDS: [&str; 36] = [
@@ -51,8 +51,8 @@ const FIELDS: [&str; 36] = [
     "/spec/validatorConfig/seedSecretRef",
 ];
 
-/// The JSON as text, with the values that only text can express.
-pub(crate) fn write(value: &Value) -> Body {
+/// Serialises `value`, and resolves the prefixes [`RAW`] and [`DUPLICATE_KEY`].
+pub(crate) fn to_body(value: &Value) -> Body {
     let mut text = value.to_string().replace("\"\\u0001twice:", "\"");
     while let Some(start) = text.find("\"\\u0001raw:") {
         let rest = text.split_off(start);
@@ -113,7 +113,7 @@ fn container() -> impl Strategy<Value = Value> {
         prop::option::of(env),
         any::<bool>(),
     )
-        .prop_map(|(name, ports, env, always)| {
+        .prop_map(|(name, ports, env, is_sidecar)| {
             let mut container = json!({ "name": name, "ofTomorrow": { "kept": [1, 2.50, "ü", null] } });
             if let Some(ports) = ports {
                 container["ports"] = ports
@@ -127,7 +127,7 @@ fn container() -> impl Strategy<Value = Value> {
                     .map(|name| json!({ "name": name, "value": "v" }))
                     .collect();
             }
-            if always {
+            if is_sidecar {
                 container["restartPolicy"] = json!("Always");
             }
             container

@@ -1,4 +1,4 @@
-//! A client that sends the given bytes unchanged and reads one HTTP/1.1 answer at a time.
+//! A TLS client that sends raw bytes and reads one HTTP/1.1 response at a time.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Time limit of an answer; a test that reaches it has found a hang.
+/// A test that waits this long has found a hang.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
@@ -72,6 +72,11 @@ impl Client {
         Ok(Self { stream })
     }
 
+    /// Returns the certificate that the server presented, in DER.
+    pub(crate) fn server_certificate(&self) -> Vec<u8> {
+        self.stream.get_ref().1.peer_certificates().unwrap()[0].to_vec()
+    }
+
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes).await?;
         self.stream.flush().await
@@ -86,8 +91,7 @@ impl Client {
         tokio::time::timeout(TIMEOUT, self.read_response()).await?
     }
 
-    /// Waits until the server closes the connection.
-    pub(crate) async fn closed(&mut self) {
+    pub(crate) async fn wait_until_closed(&mut self) {
         let mut rest = Vec::new();
         let end = tokio::time::timeout(TIMEOUT, self.stream.read_to_end(&mut rest)).await;
         assert!(end.is_ok(), "the server keeps the connection open");
@@ -118,11 +122,18 @@ impl Client {
     }
 }
 
-/// A well-formed request.
+/// Returns the bytes of a well-formed POST request.
 pub(crate) fn post(path: &str, body: &[u8]) -> Vec<u8> {
     let head = format!(
         "POST {path} HTTP/1.1\r\nHost: webhook\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
     [head.as_bytes(), body].concat()
+}
+
+/// Returns a POST request without the last byte of its body, for which the server keeps waiting.
+pub(crate) fn incomplete_post(path: &str, body: &[u8]) -> Vec<u8> {
+    let mut request = post(path, body);
+    request.pop();
+    request
 }

@@ -9,19 +9,18 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use stellar_k8s::metrics::probes::Readiness;
 use stellar_k8s::tls::ca_bundle::Configurations;
-use stellar_k8s::tls::certificate::Pair;
+use stellar_k8s::tls::certificate::{Certificate, Pair};
 use stellar_k8s::tls::plan::Policy;
 use stellar_k8s::tls::upkeep::{Follower, Keeper, Source};
 use stellar_k8s::webhook::limits::Limits;
 
-use crate::certificates::shown;
 use crate::client::Client;
 use crate::server::Server;
 
 /// A mounted Secret: files behind a symbolic link, which is swapped.
-struct Volume(tempfile::TempDir);
+struct SecretVolume(tempfile::TempDir);
 
-impl Volume {
+impl SecretVolume {
     fn path(&self, file: &str) -> PathBuf {
         self.0.path().join("data").join(file)
     }
@@ -42,17 +41,17 @@ impl Volume {
 }
 
 /// Waits until a client that trusts the server's CA sees this certificate.
-async fn is_served(server: &Server, pair: &Pair) {
-    let wanted = async {
+async fn wait_until_served(server: &Server, pair: &Pair) {
+    let served = async {
         loop {
             if let Ok(client) = Client::connect(server.address, &server.trust()).await
-                && pair.certificate == stellar_k8s::tls::certificate::Certificate::parse(&pem(&shown(&client))).unwrap()
+                && pair.certificate == Certificate::parse(&pem(&client.server_certificate())).unwrap()
             {
                 return;
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), wanted)
+    tokio::time::timeout(Duration::from_secs(20), served)
         .await
         .expect("the new certificate is not served");
 }
@@ -63,15 +62,12 @@ fn pem(der: &[u8]) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changed_files_are_loaded_and_bad_ones_ignored() {
-    let server = Server::start_without_certificate(Limits::default(), Duration::ZERO);
-    let volume = Volume(tempfile::tempdir().unwrap());
-    // Without a file for caBundle the server makes no calls to the API server, which does not exist in this test.
-    let nowhere = kube::Config::new("http://127.0.0.1:1".parse().unwrap());
-    let client = kube::Client::try_from(nowhere).unwrap();
-    let readiness = Readiness::default();
-    let follower = Follower {
+/// Returns the task that polls the volume, and offers its certificate to the server.
+fn file_follower(server: &Server, volume: &SecretVolume, readiness: &Readiness) -> Follower {
+    // Without a CA file, the follower never calls the API server, which does not exist in this test.
+    let unused_config = kube::Config::new("http://127.0.0.1:1".parse().unwrap());
+    let client = kube::Client::try_from(unused_config).unwrap();
+    Follower {
         keeper: Keeper {
             source: Source::Files {
                 cert: volume.path("tls.crt"),
@@ -90,31 +86,44 @@ async fn changed_files_are_loaded_and_bad_ones_ignored() {
         },
         serving: server.serving.clone(),
         readiness: readiness.clone(),
-    };
-    let following = tokio::spawn(follower.run());
+    }
+}
 
-    let missing = async {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewed_certificate_is_served_unless_its_key_does_not_match() {
+    let server = Server::start_without_certificate(Limits::default(), Duration::ZERO);
+    let volume = SecretVolume(tempfile::tempdir().unwrap());
+    let readiness = Readiness::default();
+    let follower_task = tokio::spawn(file_follower(&server, &volume, &readiness).run());
+
+    // The volume is still empty.
+    let reported_missing = async {
         while !readiness.missing().iter().any(|(_, reason)| reason.contains("tls.crt")) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), missing)
+    tokio::time::timeout(Duration::from_secs(20), reported_missing)
         .await
         .expect("/readyz does not report the missing file");
 
-    let (first, second, third) = (server.new_leaf(), server.new_leaf(), server.new_leaf());
+    let first = server.new_leaf();
+    let second = server.new_leaf();
+    let third = server.new_leaf();
+
     volume.swap_pair("1", &first);
-    is_served(&server, &first).await;
+    wait_until_served(&server, &first).await;
     volume.swap_pair("2", &second);
-    is_served(&server, &second).await;
+    wait_until_served(&server, &second).await;
     assert!(readiness.is_ready(), "{:?}", readiness.missing());
 
+    // The key belongs to another certificate.
     volume.swap("3", &third.certificate.pem, &first.key);
     for _ in 0..20 {
-        is_served(&server, &second).await;
+        wait_until_served(&server, &second).await;
     }
     assert!(readiness.is_ready(), "the served certificate is still valid");
+
     volume.swap_pair("4", &third);
-    is_served(&server, &third).await;
-    following.abort();
+    wait_until_served(&server, &third).await;
+    follower_task.abort();
 }

@@ -1,5 +1,5 @@
-//! The webhook's HTTPS server over real TLS on loopback: bad input, limits, certificate changes, and shutdown. Also the
-//! way to the API server through a proxy.
+//! Tests the webhook's HTTPS server over real TLS on loopback: bad input, limits, certificate changes and shutdown.
+//! `proxy` tests how the program reaches the API server through a proxy.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,6 @@
-//! The program's way to the API server. One port on loopback plays the server and each kind of proxy, and forwards
-//! nothing.
+//! Tests which proxy the program uses to reach the API server.
+//!
+//! One mock on loopback plays the API server and each kind of proxy. It records the handshakes, and forwards nothing.
 
 use std::process::Stdio;
 use std::sync::Arc;
@@ -13,15 +14,46 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio_rustls::TlsAcceptor;
 
-/// The first byte of each handshake.
+/// The first byte of a TLS handshake.
 const TLS: u8 = 22;
+/// The first byte of a SOCKS 5 handshake.
 const SOCKS: u8 = 5;
-/// A reserved name, which only the proxy is told.
+/// An API server with a reserved name that never resolves, so that only a proxy can accept it.
 const REMOTE: &str = "https://cluster.invalid";
-const LOCAL: &str = "https://HERE";
+/// An API server on loopback. In all URLs and routes, `MOCK` stands for the address of the mock.
+const LOCAL: &str = "https://MOCK";
 
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
+
+/// The settings that decide how the program connects. An empty string means that the setting is absent.
+#[derive(Clone, Copy)]
+struct Settings {
+    /// `server` in the kubeconfig.
+    server: &'static str,
+    /// `proxy-url` in the kubeconfig.
+    proxy_url: &'static str,
+    /// `NAME=VALUE` pairs, separated by spaces.
+    environment: &'static str,
+}
+
+impl Settings {
+    fn new(server: &'static str) -> Self {
+        Self {
+            server,
+            proxy_url: "",
+            environment: "",
+        }
+    }
+
+    fn proxy_url(self, proxy_url: &'static str) -> Self {
+        Self { proxy_url, ..self }
+    }
+
+    fn env(self, environment: &'static str) -> Self {
+        Self { environment, ..self }
+    }
+}
 
 struct Mock {
     listener: TcpListener,
@@ -32,12 +64,15 @@ struct Mock {
 
 impl Mock {
     async fn new() -> Self {
-        let made = rcgen::generate_simple_self_signed(["cluster.invalid", "127.0.0.1"].map(str::to_owned)).unwrap();
-        let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+        let certified =
+            rcgen::generate_simple_self_signed(["cluster.invalid", "127.0.0.1"].map(str::to_owned)).unwrap();
+        let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
         let tls = ServerConfig::builder().with_no_client_auth();
-        let tls = tls.with_single_cert(vec![made.cert.der().clone()], key.into()).unwrap();
+        let tls = tls
+            .with_single_cert(vec![certified.cert.der().clone()], key.into())
+            .unwrap();
         let authority = NamedTempFile::new().unwrap();
-        std::fs::write(&authority, made.cert.pem()).unwrap();
+        std::fs::write(&authority, certified.cert.pem()).unwrap();
         Self {
             listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
             kubeconfig: NamedTempFile::new().unwrap(),
@@ -50,11 +85,12 @@ impl Mock {
         self.listener.local_addr().unwrap().to_string()
     }
 
-    /// The program with this cluster and environment, in which `HERE` stands for the mock.
-    fn program(&self, arguments: &str, server: &str, proxy_url: &str, environment: &str) -> Command {
-        let filled = |text: &str| text.replace("HERE", &self.address());
+    fn program(&self, arguments: &str, settings: Settings) -> Command {
+        let fill_in = |text: &str| text.replace("MOCK", &self.address());
         let cluster = json!({
-            "server": filled(server), "proxy-url": filled(proxy_url), "certificate-authority": self.authority.path(),
+            "server": fill_in(settings.server),
+            "proxy-url": fill_in(settings.proxy_url),
+            "certificate-authority": self.authority.path(),
         });
         let kubeconfig = json!({
             "current-context": "a",
@@ -62,9 +98,11 @@ impl Mock {
             "clusters": [{ "name": "b", "cluster": cluster }],
         });
         std::fs::write(&self.kubeconfig, kubeconfig.to_string()).unwrap();
+
         let mut command = Command::new(env!("CARGO_BIN_EXE_stellar-operator"));
         command.env_clear().env("KUBECONFIG", self.kubeconfig.path());
-        command.envs(filled(environment).split(' ').filter_map(|pair| pair.split_once('=')));
+        let environment = fill_in(settings.environment);
+        command.envs(environment.split(' ').filter_map(|pair| pair.split_once('=')));
         command
             .args(arguments.split(' '))
             .stdin(Stdio::null())
@@ -72,12 +110,12 @@ impl Mock {
         command
     }
 
-    /// The handshakes of the program's first connection, up to its first call.
+    /// Runs the program, and returns the handshakes that precede its first API request.
     async fn route_of(&self, mut program: Command) -> String {
         tokio::select! {
             biased;
-            route = self.route() => route.join(", ").replace(&self.address(), "HERE"),
-            output = program.output() => panic!("it made no call: {output:?}"),
+            route = self.route() => route.join(", ").replace(&self.address(), "MOCK"),
+            output = program.output() => panic!("the program made no request: {output:?}"),
         }
     }
 
@@ -90,15 +128,16 @@ impl Mock {
                     stream = BufReader::new(Box::new(self.tls.accept(stream).await.unwrap()));
                     route.push("TLS".to_owned());
                 }
-                SOCKS => route.push(socks(&mut stream).await),
-                b'C' => route.push(connect(&mut stream).await),
+                SOCKS => route.push(accept_socks(&mut stream).await),
+                b'C' => route.push(accept_connect(&mut stream).await),
                 _ => return route,
             }
         }
     }
 }
 
-async fn connect(stream: &mut BufReader<impl Stream>) -> String {
+/// Accepts an HTTP CONNECT request. Returns its method, its target and any credentials in base64.
+async fn accept_connect(stream: &mut BufReader<impl Stream>) -> String {
     let mut head = String::new();
     while stream.read_line(&mut head).await.unwrap() > "\r\n".len() {}
     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
@@ -108,8 +147,8 @@ async fn connect(stream: &mut BufReader<impl Stream>) -> String {
     head.split(' ').take(2).chain(credentials).collect::<Vec<_>>().join(" ")
 }
 
-/// RFC 1928, for a host name and without authentication.
-async fn socks(stream: &mut impl Stream) -> String {
+/// Accepts a SOCKS 5 handshake (RFC 1928) for a host name, without authentication. Returns its target.
+async fn accept_socks(stream: &mut impl Stream) -> String {
     stream.read_exact(&mut [0; 3]).await.unwrap();
     stream.write_all(&[SOCKS, 0]).await.unwrap();
     stream.read_exact(&mut [0; 4]).await.unwrap();
@@ -121,49 +160,60 @@ async fn socks(stream: &mut impl Stream) -> String {
 }
 
 #[tokio::test]
-async fn the_kubeconfig_and_the_environment_choose_the_route() {
+async fn kubeconfig_and_environment_choose_the_proxy() {
+    let local = Settings::new(LOCAL);
+    let remote = Settings::new(REMOTE);
     let tunnel = "CONNECT cluster.invalid:443, TLS";
-    for (server, proxy_url, environment, route) in [
-        (LOCAL, "", "HTTPS_PROXY=http://HERE", "TLS"),
+
+    for (case, settings, expected_route) in [
+        ("loopback skips the proxy", local.env("HTTPS_PROXY=http://MOCK"), "TLS"),
         (
-            LOCAL,
-            "http://HERE",
-            "HTTPS_PROXY=http://HERE NO_PROXY=*",
-            "CONNECT HERE, TLS",
+            "proxy-url overrides NO_PROXY",
+            local.proxy_url("http://MOCK").env("HTTPS_PROXY=http://MOCK NO_PROXY=*"),
+            "CONNECT MOCK, TLS",
         ),
-        (REMOTE, "", "https_proxy=HERE", tunnel),
-        (REMOTE, "", "HTTPS_PROXY=http://HERE NO_PROXY=127.0.0.1,", tunnel),
+        ("lower case, no scheme", remote.env("https_proxy=MOCK"), tunnel),
         (
-            REMOTE,
-            "http://a:b%40@HERE",
-            "",
+            "NO_PROXY names the proxy and ends in a comma",
+            remote.env("HTTPS_PROXY=http://MOCK NO_PROXY=127.0.0.1,"),
+            tunnel,
+        ),
+        (
+            "credentials in proxy-url",
+            remote.proxy_url("http://a:b%40@MOCK"),
             "CONNECT cluster.invalid:443 YTpiQA==, TLS",
         ),
-        (REMOTE, "https://HERE", "", "TLS, CONNECT cluster.invalid:443, TLS"),
         (
-            REMOTE,
-            "socks5://HERE",
-            "HTTPS_PROXY=http://HERE",
+            "proxy with TLS",
+            remote.proxy_url("https://MOCK"),
+            "TLS, CONNECT cluster.invalid:443, TLS",
+        ),
+        (
+            "SOCKS in proxy-url overrides HTTPS_PROXY",
+            remote.proxy_url("socks5://MOCK").env("HTTPS_PROXY=http://MOCK"),
             "SOCKS cluster.invalid:443, TLS",
         ),
         (
-            "http://cluster.invalid",
-            "",
-            "HTTP_PROXY=http://HERE",
+            "API server without TLS",
+            Settings::new("http://cluster.invalid").env("HTTP_PROXY=http://MOCK"),
             "CONNECT cluster.invalid:80",
         ),
     ] {
         for arguments in ["config a", "config a --context a"] {
             let mock = Mock::new().await;
-            let program = mock.program(arguments, server, proxy_url, environment);
-            assert_eq!(mock.route_of(program).await, route, "{proxy_url} {environment}");
+
+            let route = mock.route_of(mock.program(arguments, settings)).await;
+
+            assert_eq!(route, expected_route, "{case}: {arguments}");
         }
     }
 }
 
 #[tokio::test]
-async fn every_cluster_command_takes_the_proxy() {
+async fn every_command_that_calls_the_cluster_uses_the_proxy() {
+    let settings = Settings::new(REMOTE).env("HTTPS_PROXY=http://MOCK");
     let run = "run --webhook-listen 127.0.0.1:0 --probe-listen 127.0.0.1:0";
+
     for arguments in [
         "peers",
         "wait",
@@ -174,25 +224,29 @@ async fn every_cluster_command_takes_the_proxy() {
         run,
     ] {
         let mock = Mock::new().await;
-        let program = mock.program(arguments, REMOTE, "", "HTTPS_PROXY=http://HERE");
-        assert_eq!(
-            mock.route_of(program).await,
-            "CONNECT cluster.invalid:443, TLS",
-            "{arguments}"
-        );
+
+        let route = mock.route_of(mock.program(arguments, settings)).await;
+
+        assert_eq!(route, "CONNECT cluster.invalid:443, TLS", "{arguments}");
     }
 }
 
 #[tokio::test]
-async fn an_error_names_the_proxy_without_its_password() {
-    for proxy_url in ["ftp://a:hush@HERE", "http://a:hush@HERE"] {
+async fn error_names_the_proxy_but_not_its_password() {
+    for (case, proxy_url) in [
+        ("unsupported scheme", "ftp://a:hush@MOCK"),
+        ("proxy hangs up", "http://a:hush@MOCK"),
+    ] {
         let mock = Mock::new().await;
         let hang_up = async { while mock.listener.accept().await.is_ok() {} };
-        let mut program = mock.program("config a", REMOTE, proxy_url, "");
-        let said = tokio::select! {
+        let mut program = mock.program("config a", Settings::new(REMOTE).proxy_url(proxy_url));
+
+        let stderr = tokio::select! {
             output = program.output() => String::from_utf8(output.unwrap().stderr).unwrap(),
             () = hang_up => panic!("the mock ended"),
         };
-        assert!(said.contains(&mock.address()) && !said.contains("hush"), "{said}");
+
+        assert!(stderr.contains(&mock.address()), "{case}: {stderr}");
+        assert!(!stderr.contains("hush"), "{case}: {stderr}");
     }
 }

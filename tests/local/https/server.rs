@@ -1,4 +1,4 @@
-//! The server under test, with a reviewer controlled by the request body and with generated certificates.
+//! The webhook server under test. It has generated certificates, and a fake reviewer that obeys the request body.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
@@ -24,7 +24,7 @@ pub(crate) struct Server {
     pub(crate) authority: Pair,
     pub(crate) serving: Serving,
     pub(crate) readiness: Readiness,
-    pub(crate) gate: Gate,
+    pub(crate) blocker: Blocker,
     shutdown: Option<oneshot::Sender<()>>,
     task: JoinHandle<Result<(), ServerError>>,
 }
@@ -42,7 +42,8 @@ impl Server {
         let address = listener.local_addr().unwrap();
         let serving = Serving::default();
         let readiness = Readiness::default();
-        let gate = Gate::default();
+        let blocker = Blocker::default();
+
         let (sender, receiver) = oneshot::channel();
         let server = HttpsServer {
             listener,
@@ -52,14 +53,15 @@ impl Server {
             metrics: Arc::default(),
         };
         let shutdown = async move { receiver.await.unwrap_or_default() };
-        let task = tokio::spawn(server.serve(Arc::new(Obedient(gate.clone())), readiness.clone(), shutdown));
+        let task = tokio::spawn(server.serve(Arc::new(ScriptedReviewer(blocker.clone())), readiness.clone(), shutdown));
+
         let authority = issue::authority(clock::now(), SignedDuration::from_hours(1)).unwrap();
         Self {
             address,
             authority,
             serving,
             readiness,
-            gate,
+            blocker,
             shutdown: Some(sender),
             task,
         }
@@ -78,6 +80,7 @@ impl Server {
         issue::leaf(&self.authority, &names, clock::now(), SignedDuration::from_mins(10)).unwrap()
     }
 
+    /// Issues a new certificate, and makes the server present it.
     pub(crate) fn serve_new_leaf(&self) {
         let leaf = self.new_leaf();
         assert!(self.serving.offer(&leaf.certificate.pem, &leaf.key).unwrap());
@@ -87,59 +90,63 @@ impl Server {
         self.shutdown.take().unwrap().send(()).unwrap();
     }
 
-    pub(crate) async fn ended(self) -> Result<(), ServerError> {
+    pub(crate) async fn wait_for_exit(self) -> Result<(), ServerError> {
         tokio::time::timeout(Duration::from_secs(30), self.task)
             .await
-            .expect("the server does not end")
+            .expect("the server does not exit")
             .unwrap()
     }
 
     /// Asserts that the server answers a valid request on a new connection.
     pub(crate) async fn assert_serves(&self) {
-        let answer = self.connect().await.post("/validate", b"{}").await.unwrap();
-        assert_eq!((answer.status, answer.body.as_str()), (200, "validate 2"));
+        let response = self.connect().await.post("/validate", b"{}").await.unwrap();
+        assert_eq!((response.status, response.body.as_str()), (200, "validate 2"));
     }
 }
 
 /// Blocks reviews until the test releases them.
 #[derive(Clone, Default)]
-pub(crate) struct Gate(Arc<(Mutex<State>, Condvar)>);
+pub(crate) struct Blocker {
+    state: Arc<Mutex<State>>,
+    released: Arc<Condvar>,
+}
 
 #[derive(Default)]
 struct State {
     waiting: usize,
-    open: bool,
+    is_released: bool,
 }
 
-impl Gate {
-    pub(crate) fn open(&self) {
-        self.0.0.lock().unwrap().open = true;
-        self.0.1.notify_all();
+impl Blocker {
+    pub(crate) fn release(&self) {
+        self.state.lock().unwrap().is_released = true;
+        self.released.notify_all();
     }
 
-    /// Waits until this many reviews are blocked.
-    pub(crate) async fn holds(&self, reviews: usize) {
-        let held = async {
-            while self.0.0.lock().unwrap().waiting < reviews {
+    /// Waits until `reviews` reviews are blocked.
+    pub(crate) async fn wait_for_blocked(&self, reviews: usize) {
+        let all_blocked = async {
+            while self.state.lock().unwrap().waiting < reviews {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), held)
+        tokio::time::timeout(Duration::from_secs(20), all_blocked)
             .await
             .expect("too few reviews arrive");
     }
 
     fn wait(&self) {
-        let mut state = self.0.0.lock().unwrap();
+        let mut state = self.state.lock().unwrap();
         state.waiting += 1;
-        drop(self.0.1.wait_while(state, |state| !state.open).unwrap());
+        drop(self.released.wait_while(state, |state| !state.is_released).unwrap());
     }
 }
 
-/// A reviewer that does what the body says.
-struct Obedient(Gate);
+/// Panics on the body `panic`, blocks on `wait`, and returns 400 on `refuse`. Any other body gets 200 with the path and
+/// the body's length, such as `mutate 2`. A body that ends in `at once` is reviewed inline, not on a blocking thread.
+struct ScriptedReviewer(Blocker);
 
-impl Obedient {
+impl ScriptedReviewer {
     fn answer(&self, path: &str, body: &[u8]) -> Answer {
         match body.trim_ascii_end() {
             b"panic" | b"panic at once" => panic!("the body said so"),
@@ -161,7 +168,7 @@ impl Obedient {
     }
 }
 
-impl Reviewer for Obedient {
+impl Reviewer for ScriptedReviewer {
     fn mutate(&self, body: &[u8]) -> Answer {
         self.answer("mutate", body)
     }
@@ -169,6 +176,7 @@ impl Reviewer for Obedient {
     fn validate(&self, body: &[u8]) -> Answer {
         self.answer("validate", body)
     }
+
     fn is_quick(&self, body: &[u8]) -> bool {
         body.ends_with(b"at once")
     }

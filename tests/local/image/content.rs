@@ -1,4 +1,4 @@
-//! The image has exactly what the program needs to run as an unprivileged user.
+//! Tests `image/root`, which lays out the image's files: only what the program needs to run as an unprivileged user.
 
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
@@ -6,9 +6,9 @@ use std::process::{Command, Output};
 
 use crate::ROOT;
 
-/// Runs the program in `root` as the user of the image. Root can change the root directory; other users can in their
-/// own user namespace.
-fn run(root: &Path, arguments: &[&str]) -> Output {
+/// Runs the program as the image's user, with `root` as its root directory. Only root may use `chroot`, so other users
+/// get a user namespace.
+fn run_in_root(root: &Path, arguments: &[&str]) -> Output {
     let is_root = Path::new("/proc/self").metadata().expect("procfs").uid() == 0;
     let mut command = if is_root {
         let mut chroot = Command::new("chroot");
@@ -28,39 +28,43 @@ fn run(root: &Path, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn program_runs_in_an_empty_root() {
+fn image_root_has_no_shell_and_is_enough_to_run_the_program() {
     let directory = tempfile::tempdir().expect("a directory");
     let root = directory.path().join("root");
     let sbom = directory.path().join("sbom.json");
     std::fs::write(&sbom, "{}").expect("a file");
-    let laid_out = Command::new(format!("{ROOT}/image/root"))
+
+    let status = Command::new(format!("{ROOT}/image/root"))
         .arg(env!("CARGO_BIN_EXE_stellar-operator"))
         .arg(&root)
         .arg(&sbom)
         .status()
-        .expect("it runs");
-    assert!(laid_out.success());
-    let stored = root.join("usr/share/sbom/stellar-operator.cdx.json");
-    assert_eq!(std::fs::read_to_string(stored).expect("it is there"), "{}");
+        .expect("the script runs");
+
+    assert!(status.success());
+    let stored_sbom = root.join("usr/share/sbom/stellar-operator.cdx.json");
+    assert_eq!(std::fs::read_to_string(stored_sbom).expect("the SBOM"), "{}");
     for absent in ["bin/sh", "usr/bin", "usr/bin/env"] {
         assert!(!root.join(absent).exists(), "{absent} is not needed");
     }
     let program = root.join("usr/local/bin/stellar-operator");
-    let mode = program.metadata().expect("it is there").permissions().mode();
+    let mode = program.metadata().expect("the program").permissions().mode();
     assert_eq!(mode & 0o7777, 0o555, "all may run it and none may change it");
 
-    let output = run(&root, &["--version"]);
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let output = run_in_root(&root, &["--version"]);
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(
-        output.status.success() && said.contains(env!("CARGO_PKG_VERSION")),
-        "{said}{}",
+        output.status.success() && stdout.contains(env!("CARGO_PKG_VERSION")),
+        "{stdout}{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    // The program starts, with arguments, threads and TLS, and reports in one sentence that it knows no API server.
-    let output = run(&root, &["run"]);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("no API server"), "{said}");
-    // The command of the validators' pods.
-    let output = run(&root, &["health", "--help"]);
+
+    // The operator starts its threads and TLS, and fails only because there is no cluster.
+    let output = run_in_root(&root, &["run"]);
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && stderr.contains("no API server"), "{stderr}");
+
+    // Validator pods run the same image as a sidecar.
+    let output = run_in_root(&root, &["health", "--help"]);
     assert!(output.status.success());
 }

@@ -1,4 +1,4 @@
-//! The image: its content, its revision, its SBOM, and its build if a builder exists.
+//! Tests the container image and the scripts in `image/` that build it: its content, its revision and its SBOM.
 
 #![allow(
     clippy::unwrap_used,
@@ -9,8 +9,9 @@
 
 mod builder;
 mod content;
+mod fixtures;
 mod packed;
-mod parts;
 mod revision;
+mod sbom;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");

@@ -1,18 +1,12 @@
-//! The revision that the program reports: compiles and runs build.rs as cargo does, in directories of the test.
+//! Tests how `build.rs` determines the Git revision that `--version` reports.
 
 use std::path::Path;
 use std::process::Command;
 
 use crate::ROOT;
+use crate::fixtures::run_checked;
 
 const VARIABLE: &str = "STELLAR_OPERATOR_REVISION";
-
-fn done(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{command:?}: {stderr}");
-    String::from_utf8(output.stdout).expect("UTF-8").trim().to_owned()
-}
 
 fn git(directory: &Path, arguments: &[&str]) -> String {
     let mut command = Command::new("git");
@@ -23,9 +17,10 @@ fn git(directory: &Path, arguments: &[&str]) -> String {
     ] {
         command.args(["-c", &format!("{key}={value}")]);
     }
-    done(command.arg("-C").arg(directory).args(arguments))
+    run_checked(command.arg("-C").arg(directory).args(arguments))
 }
 
+/// `build.rs`, compiled for package version 1.2.3.
 struct BuildScript {
     program: tempfile::TempDir,
 }
@@ -38,7 +33,7 @@ impl BuildScript {
         command
             .args(["--edition", "2024", "-o"])
             .arg(program.path().join("build"));
-        done(
+        run_checked(
             command
                 .arg(format!("{ROOT}/build.rs"))
                 .env("CARGO_PKG_VERSION", "1.2.3"),
@@ -46,34 +41,36 @@ impl BuildScript {
         Self { program }
     }
 
-    /// The revision and the version of a program built in this directory.
-    fn revision(&self, directory: &Path, profile: &str, given: Option<&str>) -> [String; 2] {
+    /// Runs the script in `directory` as cargo does, with [`VARIABLE`] set to `variable_value`. Returns the revision
+    /// and the version string that the script passes to the compiler.
+    fn revision(&self, directory: &Path, profile: &str, variable_value: Option<&str>) -> [String; 2] {
         let mut command = Command::new(self.program.path().join("build"));
         command
             .current_dir(directory)
             .env("PROFILE", profile)
             .env_remove(VARIABLE);
         command.env_remove("GIT_DIR");
-        if let Some(given) = given {
-            command.env(VARIABLE, given);
+        if let Some(variable_value) = variable_value {
+            command.env(VARIABLE, variable_value);
         }
-        let said = done(&mut command);
+        let stdout = run_checked(&mut command);
         [VARIABLE, "STELLAR_OPERATOR_VERSION"].map(|name| {
-            let sign = format!("cargo::rustc-env={name}=");
-            let line = said.lines().find_map(|line| line.strip_prefix(&sign));
-            line.unwrap_or_else(|| panic!("{name}: {said}")).to_owned()
+            let prefix = format!("cargo::rustc-env={name}=");
+            let line = stdout.lines().find_map(|line| line.strip_prefix(&prefix));
+            line.unwrap_or_else(|| panic!("{name}: {stdout}")).to_owned()
         })
     }
 }
 
 #[test]
-fn a_release_has_its_revision_if_it_is_known() {
+fn release_build_takes_its_revision_from_git_or_the_environment() {
     let script = BuildScript::compiled();
     let checkout = tempfile::tempdir().expect("a directory");
     let root = checkout.path();
     git(root, &["init", "--quiet"]);
     git(root, &["commit", "--quiet", "--allow-empty", "--message", "one"]);
     let revision = git(root, &["rev-parse", "--short=12", "HEAD"]);
+
     assert_eq!(
         script.revision(root, "release", None),
         [revision.clone(), format!("1.2.3 ({revision})")]
@@ -84,28 +81,28 @@ fn a_release_has_its_revision_if_it_is_known() {
     assert_eq!(script.revision(root, "debug", None), ["", "1.2.3"]);
 
     // A tarball, even unpacked inside another checkout, has no revision.
-    let inside = root.join("vendor/stellar-operator");
-    std::fs::create_dir_all(&inside).expect("a directory");
+    let nested = root.join("vendor/stellar-operator");
+    std::fs::create_dir_all(&nested).expect("a directory");
     let elsewhere = tempfile::tempdir().expect("a directory");
-    for place in [inside.as_path(), elsewhere.path()] {
-        assert_eq!(
-            script.revision(place, "release", None),
-            ["", "1.2.3"],
-            "{}",
-            place.display()
-        );
-        assert_eq!(script.revision(place, "release", Some("abc")), ["abc", "1.2.3 (abc)"]);
+    for (case, directory) in [
+        ("inside a checkout", nested.as_path()),
+        ("outside any checkout", elsewhere.path()),
+    ] {
+        assert_eq!(script.revision(directory, "release", None), ["", "1.2.3"], "{case}");
+        let with_variable = script.revision(directory, "release", Some("abc"));
+        assert_eq!(with_variable, ["abc", "1.2.3 (abc)"], "{case}");
     }
 }
 
 #[test]
 fn program_reports_the_revision_that_it_was_built_with() {
-    let said = done(Command::new(env!("CARGO_BIN_EXE_stellar-operator")).arg("--version"));
+    let stdout = run_checked(Command::new(env!("CARGO_BIN_EXE_stellar-operator")).arg("--version"));
+
     let revision = stellar_k8s::REVISION;
     let version = env!("CARGO_PKG_VERSION");
     let expected = match revision {
         "" => format!("stellar-operator {version}"),
         revision => format!("stellar-operator {version} ({revision})"),
     };
-    assert_eq!(said, expected);
+    assert_eq!(stdout, expected);
 }

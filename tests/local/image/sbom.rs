@@ -1,4 +1,4 @@
-//! The SBOM of the image names each crate of the program and no crate that only tests need, and is reproducible.
+//! Tests `image/sbom`, which writes the image's software bill of materials (SBOM).
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::ROOT;
 
-/// A crate and its version.
+/// The name and version of each crate.
 type Crates = BTreeSet<(String, String)>;
 
 /// Runs `image/sbom` from a directory outside of the project.
@@ -17,13 +17,13 @@ fn sbom(file: &Path) -> Vec<u8> {
         .arg(file)
         .current_dir(file.parent().expect("a directory"))
         .status()
-        .expect("it runs");
+        .expect("the script runs");
     assert!(status.success());
-    std::fs::read(file).expect("it wrote the file")
+    std::fs::read(file).expect("the SBOM")
 }
 
-/// The crates of the program with these kinds of dependencies.
-fn tree(kinds: &str) -> Crates {
+/// Returns the program's dependencies, as `cargo tree --edges` selects them.
+fn cargo_tree(edges: &str) -> Crates {
     let output = Command::new(env!("CARGO"))
         .args([
             "tree",
@@ -31,7 +31,7 @@ fn tree(kinds: &str) -> Crates {
             "--package",
             "stellar-k8s",
             "--edges",
-            kinds,
+            edges,
             "--prefix",
             "none",
         ])
@@ -52,35 +52,40 @@ fn tree(kinds: &str) -> Crates {
 }
 
 #[test]
-fn sbom_names_each_crate_and_no_test_dependency() {
+fn sbom_is_reproducible_and_lists_runtime_but_no_test_crates() {
     let directory = tempfile::tempdir().expect("a directory");
     let text = sbom(&directory.path().join("one.cdx.json"));
-    let again = sbom(&directory.path().join("another.cdx.json"));
-    assert!(text == again, "a second run gives the same bytes");
+    let second_text = sbom(&directory.path().join("another.cdx.json"));
+    assert!(text == second_text, "a second run gives other bytes");
 
     let sbom: Value = serde_json::from_slice(&text).expect("JSON");
     assert_eq!(sbom["bomFormat"], "CycloneDX");
     let subject = &sbom["metadata"]["component"];
     assert_eq!(subject["name"], "stellar-operator");
     assert_eq!(subject["version"], env!("CARGO_PKG_VERSION"));
+
     let components = sbom["components"].as_array().expect("components");
-    let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let named: Crates = components
+    let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let listed: Crates = components
         .iter()
-        .map(|component| (word(&component["name"]), word(&component["version"])))
+        .map(|component| (string(&component["name"]), string(&component["version"])))
         .collect();
     for component in components {
-        let from = word(&component["purl"]);
-        assert!(from.starts_with("pkg:cargo/"), "{component}");
+        let purl = string(&component["purl"]);
+        assert!(purl.starts_with("pkg:cargo/"), "{component}");
         assert_eq!(component["hashes"][0]["alg"], "SHA-256", "{component}");
     }
 
-    let built = tree("normal");
-    assert!(built.len() > 100, "{built:?}");
-    let missing: Vec<_> = built.difference(&named).collect();
+    let runtime_crates = cargo_tree("normal");
+    assert!(runtime_crates.len() > 100, "{runtime_crates:?}");
+    let missing: Vec<_> = runtime_crates.difference(&listed).collect();
     assert!(missing.is_empty(), "{missing:?}");
-    let for_tests: Crates = tree("normal,dev").difference(&built).cloned().collect();
-    assert!(for_tests.iter().any(|(name, _)| name == "proptest"), "{for_tests:?}");
-    let too_many: Vec<_> = named.intersection(&for_tests).collect();
-    assert!(too_many.is_empty(), "only tests need {too_many:?}");
+
+    let test_crates: Crates = cargo_tree("normal,dev").difference(&runtime_crates).cloned().collect();
+    assert!(
+        test_crates.iter().any(|(name, _)| name == "proptest"),
+        "{test_crates:?}"
+    );
+    let unexpected: Vec<_> = listed.intersection(&test_crates).collect();
+    assert!(unexpected.is_empty(), "only tests need {unexpected:?}");
 }

@@ -1,5 +1,6 @@
-//! Reviews of StatefulSets with the label `stellar.org/join`. Their mutation also removes and refuses, so it has promises of
-//! its own.
+//! Generates and checks reviews of user-managed StatefulSets, which have the label `stellar.org/join`.
+//!
+//! For these, `/mutate` may also remove fields or refuse the object, so their invariants differ from the usual ones.
 
 use std::sync::Arc;
 
@@ -11,9 +12,9 @@ use stellar_k8s::admission::context::NoContext;
 use stellar_k8s::admission::reviewer::Rules;
 use stellar_k8s::webhook::reviewer::Reviewer as _;
 
-use crate::edits::set;
+use crate::edits::set_field;
 use crate::inputs::Body;
-use crate::promises::{Outcome, fail, patch_text, response};
+use crate::invariants::{Outcome, parse_response, patch_text, to_failure};
 
 /// The labels and annotations, each with values that people write.
 const SETTINGS: [(&str, &[&str]); 11] = [
@@ -34,9 +35,9 @@ const SETTINGS: [(&str, &[&str]); 11] = [
 ];
 
 fn edit() -> impl Strategy<Value = (String, Value)> {
-    let setting = (select(vec!["", "/spec/template"]), select(SETTINGS.to_vec())).prop_flat_map(|(place, (name, usual))| {
-        let value = prop_oneof![6 => select(usual).prop_map(Value::from), 2 => Just(Value::Null), 1 => ".{0,12}".prop_map(Value::from)];
-        (Just(format!("{place}/metadata/{name}")), value)
+    let setting = (select(vec!["", "/spec/template"]), select(SETTINGS.to_vec())).prop_flat_map(|(parent, (name, usual_values))| {
+        let value = prop_oneof![6 => select(usual_values).prop_map(Value::from), 2 => Just(Value::Null), 1 => ".{0,12}".prop_map(Value::from)];
+        (Just(format!("{parent}/metadata/{name}")), value)
     });
     let fields = [
         ("/spec/replicas", json!(0)),
@@ -64,12 +65,12 @@ fn edit() -> impl Strategy<Value = (String, Value)> {
 fn edited(mut object: Value, edits: Vec<(String, Value)>) -> Value {
     for (field, value) in edits {
         let mut patch = Value::Null;
-        set(&mut patch, &field, value);
+        set_field(&mut patch, &field, value);
         json_patch::merge(&mut object, &patch);
     }
     // The API server sends no empty map.
-    for place in ["/metadata", "/spec/template/metadata"] {
-        let metadata = object.pointer_mut(place).and_then(Value::as_object_mut);
+    for parent in ["/metadata", "/spec/template/metadata"] {
+        let metadata = object.pointer_mut(parent).and_then(Value::as_object_mut);
         metadata.expect("metadata").retain(|_, value| *value != json!({}));
     }
     object
@@ -85,37 +86,43 @@ fn review(object: &Value, old: &Value) -> Vec<u8> {
         .into()
 }
 
-/// The object after its mutation; `None` if that refuses it.
+/// Returns the object after `/mutate`, or `None` if `/mutate` refuses it.
 fn mutated(rules: &Rules, object: &Value, old: &Value) -> Result<Option<Value>, TestCaseError> {
-    let (answer, mut object) = (response(&rules.mutate(&review(object, old)))?, object.clone());
-    if answer.patch.is_some() {
-        let patch: json_patch::Patch = serde_json::from_str(&patch_text(&answer)).map_err(fail)?;
-        json_patch::patch(&mut object, &patch).map_err(fail)?;
+    let response = parse_response(&rules.mutate(&review(object, old)))?;
+    let mut object = object.clone();
+    if response.patch.is_some() {
+        let patch: json_patch::Patch = serde_json::from_str(&patch_text(&response)).map_err(to_failure)?;
+        json_patch::patch(&mut object, &patch).map_err(to_failure)?;
     }
-    Ok(answer.allowed.then_some(object))
+    Ok(response.allowed.then_some(object))
 }
 
-/// A create, or an update that merges or replaces. The stored StatefulSet has an outdated pod.
+/// Generates a create, or an update that patches or replaces the stored StatefulSet, which has an outdated pod.
 pub(crate) fn inputs() -> BoxedStrategy<Body> {
     let mut manifest = test_kit::UserManagedNodes::stateful_set(1);
     manifest["metadata"]["namespace"] = json!("stellar");
     manifest["status"] = json!({ "replicas": 1 });
     let edits = || prop::collection::vec(edit(), 0..4);
-    let reviews = (edits(), edits(), 0..3).prop_map(move |(first, second, way)| {
-        let written = edited(manifest.clone(), first);
-        let stored = mutated(&Rules::new(Arc::new(NoContext)), &written, &Value::Null);
-        Body(match (way, stored) {
-            (1, Ok(Some(stored))) => review(&edited(stored.clone(), second), &stored),
-            (2, Ok(Some(stored))) => review(&edited(written, second), &stored),
-            _ => review(&written, &Value::Null),
+    let reviews = (edits(), edits(), 0..3).prop_map(move |(first_edits, second_edits, operation)| {
+        let user_manifest = edited(manifest.clone(), first_edits);
+        let stored = mutated(&Rules::new(Arc::new(NoContext)), &user_manifest, &Value::Null);
+        Body(match (operation, stored) {
+            // An update of the stored object, as by `kubectl patch`.
+            (1, Ok(Some(stored))) => review(&edited(stored.clone(), second_edits), &stored),
+            // An update from the user's manifest, as by `kubectl replace`.
+            (2, Ok(Some(stored))) => review(&edited(user_manifest, second_edits), &stored),
+            _ => review(&user_manifest, &Value::Null),
         })
     });
     reviews.boxed()
 }
 
-pub(crate) fn keep(rules: &Rules, body: &[u8]) -> Result<Outcome, TestCaseError> {
-    let sent: Value = serde_json::from_slice(body).map_err(fail)?;
-    let (object, old) = (&sent["request"]["object"], &sent["request"]["oldObject"]);
+/// Checks that `/mutate` releases no held change, leaves the user's settings alone, and is idempotent.
+pub(crate) fn check_invariants(rules: &Rules, body: &[u8]) -> Result<Outcome, TestCaseError> {
+    let sent: Value = serde_json::from_slice(body).map_err(to_failure)?;
+    let object = &sent["request"]["object"];
+    let old = &sent["request"]["oldObject"];
+
     let mut outcome = Outcome {
         readable: true,
         denied: true,
@@ -124,9 +131,11 @@ pub(crate) fn keep(rules: &Rules, body: &[u8]) -> Result<Outcome, TestCaseError>
     let Some(new) = mutated(rules, object, old)? else {
         return Ok(outcome);
     };
-    let validated = response(&rules.validate(&review(&new, old)))?;
-    (outcome.patched, outcome.denied, outcome.warned) =
-        (new != *object, !validated.allowed, !validated.warnings.is_empty());
+    let validated = parse_response(&rules.validate(&review(&new, old)))?;
+    outcome.patched = new != *object;
+    outcome.denied = !validated.allowed;
+    outcome.warned = !validated.warnings.is_empty();
+
     if old["metadata"]["annotations"]["stellar.org/held"]
         .as_str()
         .is_some_and(|held| held.contains("strategy"))
@@ -137,18 +146,25 @@ pub(crate) fn keep(rules: &Rules, body: &[u8]) -> Result<Outcome, TestCaseError>
             "a held change is released"
         );
     }
-    for kept in [
+
+    for unchanged_field in [
         "/spec/replicas",
         "/spec/volumeClaimTemplates",
         "/spec/template/spec/containers/0/args",
     ] {
-        prop_assert_eq!(new.pointer(kept), object.pointer(kept));
+        prop_assert_eq!(
+            new.pointer(unchanged_field),
+            object.pointer(unchanged_field),
+            "{}",
+            unchanged_field
+        );
     }
+
     if validated.allowed {
         prop_assert_eq!(
             mutated(rules, &new, old)?,
             Some(new.clone()),
-            "a second mutation changes it"
+            "a second mutation changes the object"
         );
     }
     Ok(outcome)
