@@ -1,4 +1,4 @@
-//! A validator or an RPC returns from an absence without a person.
+//! A validator or an RPC that has missed many ledgers catches up without the user's help.
 
 use std::time::Instant;
 
@@ -8,62 +8,78 @@ use test_kit::wait_for;
 use crate::client::Rpc;
 use crate::network::{LONG, Network, signal};
 
-/// `-KILL` restarts its container, and `-CONT` is like a partition that heals. `LASTING=1` has checkpoints of 64, and
-/// `AWAY=110` only the absence of so many ledgers.
+fn restart_events(network: &Network) -> String {
+    network.kubectl(
+        "get events --field-selector reason=Restarting --no-headers -o custom-columns=N:.metadata.name,A:.action",
+    )
+}
+
+/// Freezes `validator-4` for `ledgers` ledgers, and waits until it votes again.
+///
+/// `end_signal` ends the absence: `-KILL` restarts the container, and `-CONT` is like a partition that heals.
+async fn assert_returns_after_absence(network: &Network, ledgers: u64, end_signal: &str) {
+    let left = network.until_ledger("validator-4", 10).await;
+    let earlier_events = restart_events(network);
+
+    // The operator would otherwise end a long absence early, as a hang.
+    network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts=true");
+    signal("validator-4", "-STOP");
+    let back = network.until_ledger("validator-1", left + ledgers).await;
+
+    signal("validator-4", end_signal);
+    let started = Instant::now();
+    wait_for("the hang to end", LONG, async || {
+        let reasons = network.kubectl("get stellarnode validator-4 -o jsonpath={.status.conditions[*].reason}");
+        (!reasons.contains("CoreHung")).then_some(())
+    })
+    .await;
+    network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts-");
+
+    network.until_ledger("validator-4", back).await;
+    network.until_all_vote().await;
+    println!(
+        "away from ledger {left} to {back}, {end_signal}: it votes after {:.0?}",
+        started.elapsed()
+    );
+
+    let events = restart_events(network);
+    let restarts: Vec<&str> = events.lines().filter(|event| !earlier_events.contains(event)).collect();
+    println!("restarts: {restarts:?}");
+    let is_expected = |event: &&str| event.starts_with("validator-4") && event.ends_with("RestartForCheckpoint");
+    assert!(
+        restarts.len() <= 1 && restarts.iter().all(is_expected),
+        "{ledgers} ledgers, {end_signal}: expected at most one restart, for the checkpoint: {restarts:?}"
+    );
+}
+
+/// `LASTING=1` uses checkpoints of 64 ledgers. `AWAY=110` tries only an absence of that many ledgers.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_returns_from_any_absence() {
+async fn validator_votes_again_after_any_absence_and_others_keep_their_pods() {
     if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
         return println!("skipped: absences: only the real stellar-core crawls after one");
     }
-    let (flags, absences) = match std::env::var_os("LASTING") {
-        Some(_) => ("--validators=4", &[(150, "-KILL")][..]),
+    let (flags, mut absences) = match std::env::var_os("LASTING") {
+        Some(_) => ("--validators=4", vec![(150, "-KILL")]),
         None => (
             "--throwaway",
-            &[(150, "-KILL"), (110, "-KILL"), (250, "-CONT"), (150, "-CONT")][..],
+            vec![(150, "-KILL"), (110, "-KILL"), (250, "-CONT"), (150, "-CONT")],
         ),
     };
-    let network = Network::new(flags).await;
-    network.directory("apply");
-    let others = || network.kubectl("get pods validator-1-0 validator-2-0 validator-3-0 -o jsonpath={..metadata.uid}");
-    network.until_all_vote().await;
-    let before = others();
-    let restarts = || {
-        network.kubectl(
-            "get events --field-selector reason=Restarting --no-headers -o custom-columns=N:.metadata.name,A:.action",
-        )
-    };
-    let only: Option<u64> = std::env::var("AWAY").ok().map(|text| text.parse().unwrap());
-    for (ledgers, end) in only.map_or(absences.to_vec(), |ledgers| vec![(ledgers, "-KILL")]) {
-        let left = network.until_ledger("validator-4", 10).await;
-        let earlier = restarts();
-        // The operator would otherwise end a long absence early, as a hang.
-        network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts=true");
-        signal("validator-4", "-STOP");
-        let back = network.until_ledger("validator-1", left + ledgers).await;
-        signal("validator-4", end);
-        let began = Instant::now();
-        wait_for("the hang to end", LONG, async || {
-            let reasons = network.kubectl("get stellarnode validator-4 -o jsonpath={.status.conditions[*].reason}");
-            (!reasons.contains("CoreHung")).then_some(())
-        })
-        .await;
-        network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts-");
-        network.until_ledger("validator-4", back).await;
-        network.until_all_vote().await;
-        println!(
-            "away from ledger {left} to {back}, {end}: it votes after {:.0?}",
-            began.elapsed()
-        );
-        let all = restarts();
-        let new: Vec<&str> = all.lines().filter(|event| !earlier.contains(event)).collect();
-        println!("restarts: {new:?}");
-        let is_for_it = |event: &&str| event.starts_with("validator-4") && event.ends_with("RestartForCheckpoint");
-        assert!(
-            new.len() <= 1 && new.iter().all(is_for_it),
-            "one restart at most, for the checkpoint: {new:?}"
-        );
+    if let Ok(ledgers) = std::env::var("AWAY") {
+        absences = vec![(ledgers.parse().unwrap(), "-KILL")];
     }
-    assert_eq!(others(), before);
+
+    let network = Network::new(flags).await;
+    network.apply();
+    network.until_all_vote().await;
+    let get_other_pods = "get pods validator-1-0 validator-2-0 validator-3-0 -o jsonpath={..metadata.uid}";
+    let other_pods = network.kubectl(get_other_pods);
+
+    for (ledgers, end_signal) in absences {
+        assert_returns_after_absence(&network, ledgers, end_signal).await;
+    }
+
+    assert_eq!(network.kubectl(get_other_pods), other_pods);
 }
 
 /// Suspends an RPC for 150 ledgers from `first_ledger` on, and prints how long it takes to serve again.
@@ -73,14 +89,14 @@ async fn suspend_rpc(network: &Network, name: &str, first_ledger: u64) {
             r#"patch stellarnode {name} --type merge -p {{"spec":{{"suspended":{suspended}}}}}"#
         ));
     };
-    let rpc = Rpc::of(network, name);
+    let rpc = Rpc::new(network, name);
 
     let left = network.until_ledger("validator-1", first_ledger).await;
     set_suspended(true);
     let back = network.until_ledger("validator-1", left + 150).await;
     set_suspended(false);
 
-    let began = Instant::now();
+    let started = Instant::now();
     network.until_condition(name, "Ready", "PodsReady").await;
     wait_for(&format!("{name} to serve"), LONG, async || {
         rpc.latest_ledger().await.filter(|ledger| *ledger > back)
@@ -88,14 +104,14 @@ async fn suspend_rpc(network: &Network, name: &str, first_ledger: u64) {
     .await;
     println!(
         "{name} was away from ledger {left} to {back}, and serves after {:.0?}",
-        began.elapsed()
+        started.elapsed()
     );
     assert_eq!(rpc.has_account(1).await, Some(true));
 }
 
 /// Three RPCs leave at different positions within a checkpoint. `LASTING=1` has 5-second ledgers.
 #[tokio::test(flavor = "multi_thread")]
-async fn rpc_returns_after_150_ledgers() {
+async fn rpc_returns_to_service_after_missing_150_ledgers() {
     if std::env::var_os("STELLAR_RPC_IMAGE").is_none() {
         return println!("skipped: an absence of RPC: set STELLAR_RPC_IMAGE");
     }
@@ -110,14 +126,14 @@ async fn rpc_returns_after_150_ledgers() {
     let manifests = names.map(|name| manifest.replace("name: rpc", &format!("name: {name}")));
     network.write("rpc.yaml", &manifests.join("---\n"));
     network.edit("kustomization.yaml", "name: rpc }", "name: rpc.* }");
-    network.directory("apply");
-    assert!(network.run("wait --timeout=20m").0);
-    Rpc::of(&network, "rpc").pay(1).await;
+    network.apply();
+    network.run_checked("wait --timeout=20m");
+    Rpc::new(&network, "rpc").pay(1).await;
 
     // A distance of 21 spreads the departures over checkpoints of 64 ledgers, and also over those of 8.
     let now = network.until_ledger("validator-1", 1).await;
     let departures = names.into_iter().zip([now, now + 21, now + 42]);
     join_all(departures.map(|(name, ledger)| suspend_rpc(&network, name, ledger))).await;
 
-    Rpc::of(&network, "rpc").pay(2).await;
+    Rpc::new(&network, "rpc").pay(2).await;
 }

@@ -7,25 +7,25 @@ use std::process::Command;
 
 use test_kit::{FOUR, UserManagedNodes};
 
-use crate::gate::stellar_nodes::{at_rest, generated};
+use crate::fixtures::{at_rest, generated};
 use crate::hashes::Hashes;
 use crate::network::{Network, signal};
 
 /// Runs the `kubectl` command that repairs a validator, and waits until the validator votes in a new pod.
-async fn repair(guests: &UserManagedNodes, name: &str, command: &str, network_size: usize) {
-    let mut pods = guests.pods();
+async fn repair(nodes: &UserManagedNodes, name: &str, command: &str, network_size: usize) {
+    let mut pods = nodes.pods();
     pods.retain(|pod, _| *pod == format!("{name}-0"));
 
-    guests.kubectl(command, "").expect_success(command);
-    at_rest(guests, network_size, &pods).await;
+    nodes.kubectl(command, "").expect_success(command);
+    at_rest(nodes, network_size, &pods).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_is_lost() {
-    let (network, guests) = generated("--validators=4", 4).await;
+async fn lost_machine_is_reported_and_a_taint_moves_its_validator() {
+    let (network, nodes) = generated("--validators=4", 4).await;
     let mut hashes = Hashes::default();
-    hashes.agree_again(&network).await;
-    let pods = guests.pods();
+    hashes.wait_for_agreement(&network).await;
+    let pods = nodes.pods();
 
     let machines = FOUR.map(|name| network.kubectl(&format!("get pod {name}-0 -o jsonpath={{.spec.nodeName}}")));
     let (name, machine) = FOUR
@@ -38,17 +38,17 @@ async fn a_machine_is_lost() {
 
     let message = network.until_condition(name, "Voting", "A machine is lost").await;
     assert!(message.contains(&format!("machine {machine} may be unreachable")));
-    assert_eq!(guests.rows()[name]["status"], "MachineUnreachable");
-    assert_eq!(guests.pods(), pods);
+    assert_eq!(nodes.rows()[name]["status"], "MachineUnreachable");
+    assert_eq!(nodes.pods(), pods);
 
     let taint = format!("taint node {machine} node.kubernetes.io/out-of-service");
-    repair(&guests, name, &format!("{taint}=nodeshutdown:NoExecute"), 4).await;
+    repair(&nodes, name, &format!("{taint}=nodeshutdown:NoExecute"), 4).await;
 
     assert!(Command::new("power-on").arg(number).status().unwrap().success());
     network.kubectl(&format!("wait node/{machine} --for=condition=Ready --timeout=3m"));
     network.kubectl(&format!("{taint}-"));
-    hashes.agree_again(&network).await;
-    assert_eq!(guests.replaced(&pods), [format!("{name}-0")]);
+    hashes.wait_for_agreement(&network).await;
+    assert_eq!(nodes.replaced(&pods), [format!("{name}-0")]);
 }
 
 fn volume_path(network: &Network, name: &str) -> PathBuf {
@@ -89,40 +89,38 @@ async fn crash_with_corrupt_data(network: &Network, name: &str, corrupt: fn(&Pat
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn corrupt_data_is_wiped() {
+async fn corrupt_data_is_wiped_by_the_suggested_command() {
     if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
         return println!("skipped: corrupt data: set STELLAR_CORE_IMAGE");
     }
-    let (network, guests) = generated("--throwaway", 4).await;
+    let (network, nodes) = generated("--throwaway", 4).await;
     let mut hashes = Hashes::default();
-    hashes.agree_again(&network).await;
-    let pods = guests.pods();
+    hashes.wait_for_agreement(&network).await;
+    let pods = nodes.pods();
 
     for (name, corrupt) in [
         ("validator-2", overwrite_database as fn(&Path)),
         ("validator-3", delete_buckets),
     ] {
         crash_with_corrupt_data(&network, name, corrupt).await;
-        let wipe = guests
-            .wait_for_suggested_command(name, "you can wipe this volume")
-            .await;
-        repair(&guests, name, &wipe, 4).await;
-        hashes.agree_again(&network).await;
+        let wipe = nodes.wait_for_suggested_command(name, "you can wipe this volume").await;
+        repair(&nodes, name, &wipe, 4).await;
+        hashes.wait_for_agreement(&network).await;
     }
-    assert_eq!(guests.replaced(&pods), ["validator-2-0", "validator-3-0"]);
+    assert_eq!(nodes.replaced(&pods), ["validator-2-0", "validator-3-0"]);
 }
 
 /// Three validators cannot spare one, so the status advises no wipe. The user follows "Corrupt data" in
 /// docs/operations.md.
 #[tokio::test(flavor = "multi_thread")]
-async fn corrupt_data_halts_three_validators() {
+async fn network_of_three_halts_on_corrupt_data_and_resumes_after_a_wipe() {
     let names = ["validator-1", "validator-2", "validator-3"];
     let broken = names[0];
-    let (network, guests) = generated("--throwaway --validators=3", names.len()).await;
+    let (network, nodes) = generated("--throwaway --validators=3", names.len()).await;
     // An empty volume can catch up only after the first checkpoint.
     network.until_ledger(broken, 20).await;
     let mut hashes = Hashes::default();
-    let ledger_before = hashes.agree_among(&network, names).await;
+    let ledger_before = hashes.wait_for_agreement_of(&network, names).await;
 
     crash_with_corrupt_data(&network, broken, overwrite_database).await;
     network.until_condition("validator-2", "Ledger", "Halted").await;
@@ -130,6 +128,6 @@ async fn corrupt_data_halts_three_validators() {
     assert!(advice.contains(r#"follow "Corrupt data""#), "{advice}");
 
     let wipe = format!("delete pvc/data-{broken}-0 pod/{broken}-0");
-    repair(&guests, broken, &wipe, names.len()).await;
-    assert!(hashes.agree_among(&network, names).await > ledger_before);
+    repair(&nodes, broken, &wipe, names.len()).await;
+    assert!(hashes.wait_for_agreement_of(&network, names).await > ledger_before);
 }

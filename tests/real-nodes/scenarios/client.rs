@@ -1,4 +1,6 @@
-//! A client of a network with the passphrase of `--quickstart`. Account N has a key that repeats N.
+//! A minimal Stellar client, for networks with the passphrase of `--quickstart`.
+//!
+//! Test accounts are numbered, and the key of account N repeats N. The only transaction creates such an account.
 
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use crate::network::{LONG, Network};
 const PASSPHRASE: &[u8] = b"Standalone Network ; February 2017";
 pub(crate) const BALANCE: &str = "100.0000000";
 
-/// The body of a successful answer. It pauses after a failure, because Horizon limits the rate of requests.
+/// Returns the body of a successful response. Pauses after a failure, because Horizon limits the rate of requests.
 pub(crate) async fn curl(arguments: &str) -> Option<String> {
     let arguments = format!("--silent --fail --max-time 30 --noproxy * {arguments}");
     let output = Command::new("curl").args(arguments.split(' ')).output().await.unwrap();
@@ -31,7 +33,7 @@ fn public_key(account: u16) -> [u8; 32] {
 }
 
 /// Returns the [`transaction`] for this account, encoded for a URL.
-pub(crate) fn creation(account: u16) -> String {
+pub(crate) fn create_account_blob(account: u16) -> String {
     utf8_percent_encode(&transaction(account), NON_ALPHANUMERIC).to_string()
 }
 
@@ -68,24 +70,25 @@ fn service_url(network: &Network, name: &str) -> String {
     network.kubectl(&format!("get service {name} -o {address}"))
 }
 
+/// The Services of a network's Horizon and RPC.
 pub(crate) struct Servers {
     horizon: String,
     pub(crate) rpc: Rpc,
 }
 
 impl Servers {
-    pub(crate) fn of(network: &Network) -> Self {
+    pub(crate) fn new(network: &Network) -> Self {
         Self {
             horizon: service_url(network, "horizon"),
-            rpc: Rpc::of(network, "rpc"),
+            rpc: Rpc::new(network, "rpc"),
         }
     }
 
-    /// Horizon answers once a ledger has the transaction.
-    pub(crate) async fn create(&self, account: u16) -> Option<String> {
+    /// Submits the transaction through Horizon, which responds once a ledger has it.
+    pub(crate) async fn create_account(&self, account: u16) -> Option<String> {
         curl(&format!(
             "--data tx={} {}/transactions",
-            creation(account),
+            create_account_blob(account),
             self.horizon
         ))
         .await
@@ -93,8 +96,8 @@ impl Servers {
 
     pub(crate) async fn balance_in_horizon(&self, account: u16) -> Option<Value> {
         let key = stellar_strkey::ed25519::PublicKey(public_key(account));
-        let answer: Value = curl(&format!("{}/accounts/{key}", self.horizon)).await?.parse().ok()?;
-        Some(answer["balances"][0]["balance"].clone())
+        let response: Value = curl(&format!("{}/accounts/{key}", self.horizon)).await?.parse().ok()?;
+        Some(response["balances"][0]["balance"].clone())
     }
 }
 
@@ -105,7 +108,7 @@ pub(crate) struct Rpc {
 }
 
 impl Rpc {
-    pub(crate) fn of(network: &Network, name: &str) -> Self {
+    pub(crate) fn new(network: &Network, name: &str) -> Self {
         Self {
             url: service_url(network, name),
         }

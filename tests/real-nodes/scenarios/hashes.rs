@@ -12,36 +12,43 @@ use crate::network::{LONG, Network};
 pub(crate) struct Hashes(BTreeMap<u64, (Value, BTreeSet<&'static str>)>);
 
 impl Hashes {
-    /// Waits for a new ledger that all four have. Its hash covers all earlier ones.
-    pub(crate) async fn agree_again(&mut self, network: &Network) -> u64 {
-        self.agree_among(network, FOUR).await
+    /// Waits until all four validators report the same new ledger, and returns its number. Its hash covers all earlier
+    /// ledgers. Panics if two validators report different hashes for any ledger.
+    pub(crate) async fn wait_for_agreement(&mut self, network: &Network) -> u64 {
+        self.wait_for_agreement_of(network, FOUR).await
     }
 
-    /// Like [`Self::agree_again`], for a network with other validators.
-    pub(crate) async fn agree_among<const N: usize>(&mut self, network: &Network, names: [&'static str; N]) -> u64 {
+    /// Like [`Self::wait_for_agreement`], for a network with other validators.
+    pub(crate) async fn wait_for_agreement_of<const N: usize>(
+        &mut self,
+        network: &Network,
+        names: [&'static str; N],
+    ) -> u64 {
         let mut first = None;
         wait_for("a new ledger of all validators", LONG, async || {
             let ledgers = std::thread::scope(|threads| {
-                let asked = names.map(|name| threads.spawn(move || (name, network.ledger(name))));
-                asked.map(|thread| thread.join().unwrap())
+                let requests = names.map(|name| threads.spawn(move || (name, network.ledger(name))));
+                requests.map(|thread| thread.join().unwrap())
             });
+
             for (name, ledger) in ledgers {
                 let Some(number) = ledger["num"].as_u64() else { continue };
-                let (hash, holders) = self
+                let (hash, validators) = self
                     .0
                     .entry(number)
                     .or_insert_with(|| (ledger["hash"].clone(), BTreeSet::new()));
                 assert!(
                     hash.is_string() && *hash == ledger["hash"],
-                    "{name} and {holders:?} differ at ledger {number}"
+                    "{name} and {validators:?} differ at ledger {number}"
                 );
-                holders.insert(name);
+                validators.insert(name);
             }
+
             let first = *first.get_or_insert(*self.0.last_key_value()?.0);
             let common = self
                 .0
                 .range(first + 5..)
-                .find(|(_, (_, holders))| holders.len() == names.len());
+                .find(|(_, (_, validators))| validators.len() == names.len());
             common.map(|(number, _)| *number)
         })
         .await

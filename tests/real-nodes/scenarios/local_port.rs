@@ -1,9 +1,10 @@
-//! The README's `wait`, `soroban-limits` and `forward`.
+//! Follows the README's commands for a new network: `wait`, `soroban-limits` and `forward`.
 
 use std::process::Command;
 
 use crate::network::Network;
 
+/// Requests `path` from the local port that `forward` opens.
 fn curl(path: &str, flags: &[&str]) -> String {
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--fail-with-body", "--max-time", "90", "--noproxy", "*"])
@@ -14,21 +15,23 @@ fn curl(path: &str, flags: &[&str]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_network_gets_its_limits_and_a_local_port() {
+async fn soroban_limits_restarts_no_pod_and_forward_serves_rpc_locally() {
     let network = Network::with_servers("--throwaway --validators=1 --name=b").await;
-    network.directory("apply");
-    assert!(network.run("wait --name=b --timeout=7m").0);
+    network.apply();
+    network.run_checked("wait --name=b --timeout=7m");
 
-    let pod = || network.kubectl("get pod b-validator-1-0 -o jsonpath={.metadata.uid}");
-    let before = pod();
+    let pod_uid = || network.kubectl("get pod b-validator-1-0 -o jsonpath={.metadata.uid}");
+    let uid_before = pod_uid();
+
+    // The second run has nothing left to raise.
     for (flag, expected) in [
         ("--name=b", "limits are raised"),
         ("--group=b-stellar-peers", "No Soroban limit is below"),
     ] {
-        let (has_succeeded, said) = network.run(&format!("soroban-limits --timeout=4m {flag}"));
-        assert!(has_succeeded && said.contains(expected));
+        let (has_succeeded, output) = network.run(&format!("soroban-limits --timeout=4m {flag}"));
+        assert!(has_succeeded && output.contains(expected), "{flag}");
     }
-    assert_eq!(pod(), before);
+    assert_eq!(pod_uid(), uid_before);
     assert!(
         !network
             .kubectl("get stellarnodes -o jsonpath={..spec}")
@@ -39,6 +42,7 @@ async fn a_network_gets_its_limits_and_a_local_port() {
     let health = ["--json", r#"{"jsonrpc":"2.0","id":1,"method":"getHealth"}"#];
     assert!(curl("/rpc", &health).contains("healthy"));
     assert!(curl("/archive/.well-known/stellar-history.json", &[]).contains("currentLedger"));
+
     network.kubectl("delete pods -l app.kubernetes.io/instance=b-rpc");
     assert!(
         curl("/rpc", &health).contains("healthy"),

@@ -1,4 +1,7 @@
-//! Scenarios on real nodes. Each needs a cluster of its own: `make real-scenario T=NAME`.
+//! Scenarios on real Kubernetes nodes. Each needs a cluster of its own: `make real-scenario T=NAME`.
+//!
+//! `client`, `firewall`, `fixtures`, `hashes`, `minio`, `network` and `store` are helpers. Without the real images,
+//! small stand-ins play the Stellar programs: see tests/real-nodes/README.md.
 
 #![allow(
     clippy::unwrap_used,
@@ -14,6 +17,7 @@ mod client;
 mod connections;
 mod external_archives;
 mod firewall;
+mod fixtures;
 mod gate;
 mod hashes;
 mod import;
@@ -48,12 +52,11 @@ async fn install_overlay(overlay: &str) -> Cluster {
             .kubectl(&["apply", "--server-side", "-k", &path], "")
             .expect_success(part);
     }
-    let (review, node) = (
-        ["--namespace", NAMESPACE, "create", "--dry-run=server", "-f", "-"],
-        Validators::new(4).node(1).to_string(),
-    );
+
+    let dry_run = ["--namespace", NAMESPACE, "create", "--dry-run=server", "-f", "-"];
+    let node = Validators::new(4).node(1).to_string();
     wait_for("the webhook", DEFAULT_TIMEOUT, async || {
-        cluster.kubectl(&review, &node).success.then_some(())
+        cluster.kubectl(&dry_run, &node).success.then_some(())
     })
     .await;
     cluster

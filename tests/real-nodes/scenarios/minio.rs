@@ -21,7 +21,7 @@ use crate::network::LONG;
 use crate::store::{STORE, checkpoint_of};
 
 const SERVER: &str = "127.0.0.1:9000";
-const ROOT: [&str; 2] = ["root", "root-secret"];
+const ROOT_CREDENTIALS: [&str; 2] = ["root", "root-secret"];
 
 pub(crate) struct Minio {
     _server: Child,
@@ -38,13 +38,18 @@ pub(crate) struct Account {
 }
 
 impl Minio {
-    /// `None` if it is not installed.
+    /// Returns `None` if MinIO is not installed.
     pub(crate) async fn start() -> Option<Self> {
-        let (directory, mut command) = (tempfile::tempdir().unwrap(), Command::new("minio"));
+        let directory = tempfile::tempdir().unwrap();
         fs::create_dir_all(directory.path().join("data/bucket")).unwrap();
+
+        let mut command = Command::new("minio");
         command
             .args(["server", "data", "--certs-dir", "certs", "--address", SERVER])
-            .envs([("MINIO_ROOT_USER", ROOT[0]), ("MINIO_ROOT_PASSWORD", ROOT[1])])
+            .envs([
+                ("MINIO_ROOT_USER", ROOT_CREDENTIALS[0]),
+                ("MINIO_ROOT_PASSWORD", ROOT_CREDENTIALS[1]),
+            ])
             .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")])
             .current_dir(&directory);
         let minio = Self {
@@ -58,7 +63,8 @@ impl Minio {
     }
 
     async fn start_proxy(&self) {
-        let (mut first_served, requests) = (self.first_served.subscribe(), Arc::clone(&self.requests));
+        let mut first_served = self.first_served.subscribe();
+        let requests = Arc::clone(&self.requests);
         let client = Client::builder(TokioExecutor::new()).build_http();
         let forward = move |mut request: Request| async move {
             let signer = request.headers()[header::AUTHORIZATION].to_str().unwrap().to_owned();
@@ -69,16 +75,17 @@ impl Minio {
             *request.uri_mut() = format!("http://{SERVER}{}", request.uri()).parse().unwrap();
             client.request(request).await.map_err(|_| StatusCode::BAD_GATEWAY)
         };
+
         let listener = TcpListener::bind(STORE).await.unwrap();
         tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(forward)).await });
     }
 
-    /// A request for a file of an earlier checkpoint gets no answer until this number falls.
-    pub(crate) fn serve_from(&self, checkpoint: u32) {
+    /// Requests for files of earlier checkpoints get no response until a later call lowers `checkpoint`.
+    pub(crate) fn block_checkpoints_before(&self, checkpoint: u32) {
         self.first_served.send_replace(checkpoint);
     }
 
-    /// It has the rights that docs/backup.md names, for the objects that match this pattern.
+    /// Creates an account with the rights that docs/backup.md names, on the objects that match the pattern `objects`.
     pub(crate) async fn account(&self, objects: &str) -> Account {
         let allow = |actions: &[&str], path: &str| json!({ "Effect": "Allow", "Action": actions, "Resource": [format!("arn:aws:s3:::bucket{path}")] });
         let rights = [
@@ -86,14 +93,20 @@ impl Minio {
             allow(&["s3:GetObject", "s3:PutObject"], &format!("/{objects}")),
         ];
         let policy = json!({ "Version": "2012-10-17", "Statement": rights });
+
         let request = format!(
             "--aws-sigv4 aws:amz:us-east-1:sts --user {} --data Action=AssumeRole&Version=2011-06-15 \
              --data-urlencode Policy={policy} http://{SERVER}/",
-            ROOT.join(":")
+            ROOT_CREDENTIALS.join(":")
         );
-        let answer = wait_for("an account of MinIO", LONG, async || curl(&request).await).await;
-        let [key, secret, token] = ["AccessKeyId", "SecretAccessKey", "SessionToken"]
-            .map(|tag| answer.split(['<', '>']).skip_while(|word| *word != tag).nth(1).unwrap());
+        let response = wait_for("an account of MinIO", LONG, async || curl(&request).await).await;
+        let [key, secret, token] = ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|tag| {
+            response
+                .split(['<', '>'])
+                .skip_while(|word| *word != tag)
+                .nth(1)
+                .unwrap()
+        });
         Account {
             key: key.to_owned(),
             variables: format!(
@@ -103,10 +116,10 @@ impl Minio {
         }
     }
 
-    /// The URIs that an account has asked for, with or without the right.
+    /// Returns the URIs that an account has requested, including refused requests.
     pub(crate) fn requests_of(&self, account: &Account) -> Vec<String> {
         let requests = self.requests.lock().unwrap();
-        let own = requests.iter().filter(|(signer, _)| signer.contains(&account.key));
-        own.map(|(_, uri)| uri.clone()).collect()
+        let signed = requests.iter().filter(|(signer, _)| signer.contains(&account.key));
+        signed.map(|(_, uri)| uri.clone()).collect()
     }
 }

@@ -1,4 +1,5 @@
-//! The network of a directory of `init`, on a cluster with the operator.
+//! Drives a private network as its user would: `stellar-operator init` writes a directory of manifests, which the
+//! scenario edits and applies with kustomize.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -12,12 +13,14 @@ use test_kit::{Cluster, Output, operator_binary, root, wait_for};
 
 use crate::{NAMESPACE, install};
 
+/// The timeout for steps that restart pods or wait for ledgers.
 pub(crate) const LONG: Duration = Duration::from_secs(420);
 
+/// The directory that `init` wrote, called `own`, and the cluster and namespace to which it is applied.
 pub(crate) struct Network {
     cluster: Cluster,
     namespace: &'static str,
-    work: TempDir,
+    work_dir: TempDir,
 }
 
 /// The version of an image on the nodes.
@@ -26,7 +29,7 @@ pub(crate) fn version(name: &str) -> Option<String> {
     Some(fs::read_to_string(file).ok()?.trim().rsplit(':').next()?.to_owned())
 }
 
-/// Friendbot has no stand-in.
+/// Whether the nodes have the real RPC, Horizon and friendbot. Friendbot has no stand-in, so its image is the sign.
 pub(crate) fn has_real_servers() -> bool {
     version("friendbot").is_some()
 }
@@ -55,50 +58,57 @@ pub(crate) fn signal_process(pod: &str, command: &str, signal: &str) {
 }
 
 /// A program that runs until it is dropped.
-pub(crate) struct Process(Child, BufReader<ChildStdout>);
+pub(crate) struct Process {
+    child: Child,
+    stdout: BufReader<ChildStdout>,
+}
 
 impl Process {
-    pub(crate) fn once_it_says(command: &mut Command, words: &str) -> Self {
+    /// Starts `command`, and waits until it prints a line that contains `words`.
+    pub(crate) fn start_and_wait_for(command: &mut Command, words: &str) -> Self {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
-        let mut process = Self(child, output);
+        let stdout = BufReader::new(child.stdout.take().unwrap());
+        let mut process = Self { child, stdout };
         assert!(
-            (&mut process.1).lines().any(|line| line.unwrap().contains(words)),
+            (&mut process.stdout).lines().any(|line| line.unwrap().contains(words)),
             "{command:?} has ended"
         );
         process
     }
 
-    pub(crate) fn last_line_of_success(mut self) -> String {
-        let last = (&mut self.1).lines().map(Result::unwrap).last().unwrap_or_default();
-        assert!(self.0.wait().unwrap().success(), "{last}");
+    /// Waits until the program exits, asserts its success, and returns its last line.
+    pub(crate) fn wait_for_success(mut self) -> String {
+        let last = (&mut self.stdout)
+            .lines()
+            .map(Result::unwrap)
+            .last()
+            .unwrap_or_default();
+        assert!(self.child.wait().unwrap().success(), "{last}");
         last
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 
 impl Network {
-    /// Writes the directory with these flags, and keeps only its validators.
+    /// Installs the operator and runs `init` with `flags`. Keeps only the validators, and applies nothing yet.
     pub(crate) async fn new(flags: &str) -> Self {
-        let network = Self::written(flags).await;
+        let network = Self::install_and_init(flags).await;
         network.edit("kustomization.yaml", "  - rpc.yaml\n  - friendbot.yaml\n", "");
         network
     }
 
-    /// The same with RPC, and with friendbot if the nodes have it.
+    /// Like [`Self::new`], but keeps RPC, and friendbot if the nodes have its image.
     pub(crate) async fn with_servers(flags: &str) -> Self {
-        let network = Self::written(flags).await;
+        let network = Self::install_and_init(flags).await;
         let edit = |old: &str, new: &str| network.edit("kustomization.yaml", old, new);
-        let (rpc, patch) = (
-            version("rpc").unwrap(),
-            "stellar-rpc }\n      - { op: add, path: /spec/version, value:",
-        );
+        let rpc = version("rpc").unwrap();
+        let patch = "stellar-rpc }\n      - { op: add, path: /spec/version, value:";
         // The old version becomes a comment.
         edit(patch, &format!("{patch} '{rpc}' }} #"));
         match version("friendbot") {
@@ -108,19 +118,20 @@ impl Network {
         network
     }
 
-    async fn written(flags: &str) -> Self {
+    async fn install_and_init(flags: &str) -> Self {
         Self::in_namespace(install().await, NAMESPACE, flags)
     }
 
-    /// Writes the whole directory, for a cluster that has the operator.
+    /// Runs `init` with `flags` for a cluster that has the operator, and sets the version of the nodes' stellar-core.
     pub(crate) fn in_namespace(cluster: Cluster, namespace: &'static str, flags: &str) -> Self {
-        let work = tempfile::tempdir().unwrap();
+        let work_dir = tempfile::tempdir().unwrap();
         let network = Self {
             cluster,
             namespace,
-            work,
+            work_dir,
         };
-        assert!(network.run(&format!("init own {flags}")).0);
+        network.run_checked(&format!("init own {flags}"));
+
         let version = version("core").unwrap();
         // The nodes' image may be older than the pinned protocol, which becomes a comment.
         network.edit(
@@ -137,7 +148,7 @@ impl Network {
         network
     }
 
-    fn program(&self, command: &str) -> Command {
+    fn operator_command(&self, command: &str) -> Command {
         let mut program = Command::new(operator_binary());
         program.args(command.split(' '));
         // These take no namespace.
@@ -146,22 +157,22 @@ impl Network {
         }
         program
             .env("KUBECONFIG", self.cluster.kubeconfig())
-            .current_dir(&self.work);
+            .current_dir(&self.work_dir);
         program
     }
 
     pub(crate) fn forward(&self, flags: &str) -> Process {
-        self.once_it_says(&format!("forward {flags}"), "Ctrl-C")
+        self.start_and_wait_for(&format!("forward {flags}"), "Ctrl-C")
     }
 
-    pub(crate) fn once_it_says(&self, command: &str, words: &str) -> Process {
-        Process::once_it_says(&mut self.program(command), words)
+    pub(crate) fn start_and_wait_for(&self, command: &str, words: &str) -> Process {
+        Process::start_and_wait_for(&mut self.operator_command(command), words)
     }
 
     /// The last ledger in the `/info` of a validator; null if it does not answer.
     pub(crate) fn ledger(&self, name: &str) -> Value {
-        let ask = format!("exec {name}-0 -c stellar-core -- curl -s -m 5 http://127.0.0.1:11626/info");
-        serde_json::from_str::<Value>(&self.try_kubectl(&ask).stdout).unwrap_or_default()["info"]["ledger"].clone()
+        let command = format!("exec {name}-0 -c stellar-core -- curl -s -m 5 http://127.0.0.1:11626/info");
+        serde_json::from_str::<Value>(&self.try_kubectl(&command).stdout).unwrap_or_default()["info"]["ledger"].clone()
     }
 
     /// Waits until a validator has reached `ledger`, and returns its newest ledger.
@@ -178,13 +189,13 @@ impl Network {
     /// Waits until the reason or message of a node's condition contains `words`, and returns both.
     pub(crate) async fn until_condition(&self, name: &str, condition: &str, words: &str) -> String {
         let fields = format!("{{.status.conditions[?(@.type=='{condition}')]['reason','message']}}");
-        let mut shown = String::new();
+        let mut last_text = String::new();
         wait_for(&format!("{condition} of {name} to say {words}"), LONG, async || {
             tokio::time::sleep(Duration::from_secs(3)).await;
             let text = self.kubectl(&format!("get stellarnode {name} -o jsonpath={fields}"));
-            if text != shown {
+            if text != last_text {
                 println!("{name}, {condition}: {text}");
-                shown.clone_from(&text);
+                last_text.clone_from(&text);
             }
             text.contains(words).then_some(text)
         })
@@ -208,31 +219,39 @@ impl Network {
     }
 
     pub(crate) async fn until_all_vote(&self) {
-        self.until_all(r#"conditions[?(@.type=="Voting")].status"#, |status| status == "True")
+        self.wait_for_four_statuses(r#"conditions[?(@.type=="Voting")].status"#, |status| status == "True")
             .await;
     }
 
     pub(crate) fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.work.path().join("own").join(file)).unwrap()
+        fs::read_to_string(self.work_dir.path().join("own").join(file)).unwrap()
     }
 
     pub(crate) fn write(&self, file: &str, text: &str) {
-        fs::write(self.work.path().join("own").join(file), text).unwrap();
+        fs::write(self.work_dir.path().join("own").join(file), text).unwrap();
     }
 
+    /// Replaces the first occurrence of `old` in a file of the directory.
     pub(crate) fn edit(&self, file: &str, old: &str, new: &str) {
         let text = self.read(file);
         assert!(text.contains(old), "{file}: {old}");
         self.write(file, &text.replacen(old, new, 1));
     }
 
-    /// Whether a command of the program succeeds, and what it prints. It gets no answer, which counts as no.
+    /// Runs a `stellar-operator` command, and returns whether it succeeded and all its output. Its stdin is empty, so
+    /// any confirmation prompt is declined.
     pub(crate) fn run(&self, command: &str) -> (bool, String) {
-        let began = Instant::now();
-        let output = self.program(command).output().unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        println!("$ {command} ({:.0?})\n{said}", began.elapsed());
-        (output.status.success(), said)
+        let started = Instant::now();
+        let output = self.operator_command(command).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        println!("$ {command} ({:.0?})\n{text}", started.elapsed());
+        (output.status.success(), text)
+    }
+
+    #[track_caller]
+    pub(crate) fn run_checked(&self, command: &str) {
+        let (has_succeeded, _) = self.run(command);
+        assert!(has_succeeded, "`{command}` failed");
     }
 
     /// Runs the code blocks under a heading of the manual, in one shell.
@@ -261,16 +280,25 @@ impl Network {
         self.cluster.kubectl(&words, "")
     }
 
+    pub(crate) fn apply(&self) {
+        self.directory("apply");
+    }
+
+    pub(crate) fn try_apply(&self) -> Output {
+        self.try_directory("apply")
+    }
+
+    /// Runs `kubectl VERB -k` on the directory.
     pub(crate) fn directory(&self, verb: &str) {
         self.try_directory(verb).expect_success(verb);
     }
 
-    pub(crate) fn try_directory(&self, verb: &str) -> Output {
-        self.try_kubectl(&format!("{verb} -k {}/own", self.work.path().display()))
+    fn try_directory(&self, verb: &str) -> Output {
+        self.try_kubectl(&format!("{verb} -k {}/own", self.work_dir.path().display()))
     }
 
-    /// Deletes all its objects and volumes.
-    pub(crate) async fn lose(&self) {
+    /// Deletes all objects and volumes of the network, as a disaster would. The directory remains.
+    pub(crate) async fn delete_everything(&self) {
         self.directory("delete --wait=false");
         wait_for("the loss of everything", LONG, async || {
             self.kubectl("get stellarnodes,statefulsets,pvc -o name")
@@ -280,11 +308,12 @@ impl Network {
         .await;
     }
 
-    pub(crate) async fn until_all(&self, field: &str, holds: impl Fn(&str) -> bool) {
+    /// Waits until a `field` of the status has an expected value in exactly four StellarNodes.
+    pub(crate) async fn wait_for_four_statuses(&self, field: &str, is_expected: impl Fn(&str) -> bool) {
         wait_for(field, LONG, async || {
             tokio::time::sleep(Duration::from_secs(2)).await;
             let values = self.kubectl(&format!("get stellarnodes -o jsonpath={{.items[*].status.{field}}}"));
-            (values.split(' ').filter(|value| holds(value)).count() == 4).then_some(())
+            (values.split(' ').filter(|value| is_expected(value)).count() == 4).then_some(())
         })
         .await;
     }

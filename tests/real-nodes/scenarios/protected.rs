@@ -1,4 +1,6 @@
-//! Upgrades and drains of protected releases, judged by what their stellar-cores say themselves.
+//! Tests Helm upgrades and drains of protected StatefulSets, whose pods the operator replaces one at a time.
+//!
+//! Downtime is measured by asking each stellar-core for its ledger, not by the operator's status.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,67 +10,70 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use test_kit::{Cluster, DEFAULT_TIMEOUT, Release, UserManagedNodes, wait_for};
 
+use crate::fixtures::{protected_release, wait_for_first_replaced, wait_until_ready};
 use crate::{NAMESPACE, install};
 
-/// The ledgers by which a voter can seem to lag while four are asked in turn.
-const LAG: u64 = 2;
+/// How many ledgers a voting pod can appear to lag, because the pods are polled one after another.
+const MAX_LAG: u64 = 2;
 
-/// Without an archive, a pod must come back within the ledgers that its peers remember.
-pub(crate) fn release(name: &str, seeds: impl IntoIterator<Item = usize>) -> Release {
-    let release = Release::new(name, seeds).with_config("PUBLIC_HTTP_PORT", true);
-    release
-        .with_config("MAX_SLOTS_TO_REMEMBER", 120)
-        .with_config("PARALLEL_LEDGER_APPLY", false)
-}
-
-/// The last ledger of a pod; 0 without an answer.
+/// Returns the last ledger of a pod, or 0 if it does not respond.
 fn ledger(cluster: &Cluster, pod: &str) -> u64 {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{pod}:11626/proxy/info");
-    let answer = cluster
+    let response = cluster
         .kubectl(&["get", "--request-timeout=4s", "--raw", &path], "")
         .stdout;
-    let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
-    answer["info"]["ledger"]["num"].as_u64().unwrap_or_default()
+    let response: Value = serde_json::from_str(&response).unwrap_or_default();
+    response["info"]["ledger"]["num"].as_u64().unwrap_or_default()
 }
 
-/// Watches that no two of the present pods are down together.
-struct Witness(Arc<AtomicBool>, JoinHandle<()>);
+/// A thread that polls the current pods, and fails the test if two are down at the same time.
+struct DowntimeMonitor {
+    done: Arc<AtomicBool>,
+    thread: JoinHandle<()>,
+}
 
-impl Witness {
-    fn start(guests: &UserManagedNodes) -> Self {
-        let (pods, done) = (guests.pods(), Arc::new(AtomicBool::new(false)));
+impl DowntimeMonitor {
+    fn start(nodes: &UserManagedNodes) -> Self {
+        let pods = nodes.pods();
+        let done = Arc::new(AtomicBool::new(false));
         let is_done = Arc::clone(&done);
-        let watch = move || {
-            let (cluster, mut newest, mut longest, mut before) =
-                (Cluster::connect(), (0, Instant::now()), Duration::ZERO, 0);
+
+        let thread = thread::spawn(move || {
+            let cluster = Cluster::connect();
+            let mut newest_ledger = 0;
+            let mut last_progress = Instant::now();
+            let mut longest_pause = Duration::ZERO;
+            let mut previously_down = 0;
             while !is_done.load(Ordering::Relaxed) {
                 let ledgers: Vec<u64> = pods.keys().map(|pod| ledger(&cluster, pod)).collect();
                 let highest = *ledgers.iter().max().unwrap();
-                longest = longest.max(newest.1.elapsed());
-                if highest > newest.0 {
-                    newest = (highest, Instant::now());
+                longest_pause = longest_pause.max(last_progress.elapsed());
+                if highest > newest_ledger {
+                    newest_ledger = highest;
+                    last_progress = Instant::now();
                 }
+
                 let down = ledgers
                     .iter()
-                    .filter(|ledger| **ledger == 0 || **ledger + LAG < highest)
+                    .filter(|ledger| **ledger == 0 || **ledger + MAX_LAG < highest)
                     .count();
-                // One round can see one pod before its return, and the next one after its eviction.
-                assert!(down <= 1 || before <= 1, "two are down: {ledgers:?}");
-                before = down;
+                // A single round can see one pod before its return, and the next pod after its eviction.
+                assert!(down <= 1 || previously_down <= 1, "two are down: {ledgers:?}");
+                previously_down = down;
                 thread::sleep(Duration::from_secs(2));
             }
-            println!("ledger {}; the longest pause was at most {longest:.0?}", newest.0);
-        };
-        Self(done, thread::spawn(watch))
+            println!("ledger {newest_ledger}; the longest pause was at most {longest_pause:.0?}");
+        });
+        Self { done, thread }
     }
 
     fn finish(self) {
-        self.0.store(true, Ordering::Relaxed);
-        self.1.join().expect("no two are down together");
+        self.done.store(true, Ordering::Relaxed);
+        self.thread.join().expect("no two are down together");
     }
 }
 
-async fn ledgers_go_on(pod: &str, count: u64) {
+async fn wait_for_more_ledgers(pod: &str, count: u64) {
     let cluster = Cluster::connect();
     let goal = ledger(&cluster, pod) + count;
     wait_for("more ledgers", DEFAULT_TIMEOUT, async || {
@@ -78,114 +83,129 @@ async fn ledgers_go_on(pod: &str, count: u64) {
     .await;
 }
 
-pub(crate) fn wait(guests: &UserManagedNodes, what: &str) {
-    println!("== {what}\n{}", guests.run("wait --timeout 5m"));
+fn upgrade_all(nodes: &UserManagedNodes, releases: &[Release], change: fn(&Release) -> Release) {
+    for release in releases {
+        change(release).upgrade(nodes).expect_success("an upgrade");
+    }
 }
 
-async fn upgrades_and_a_drain(releases: &[Release]) {
-    let guests = UserManagedNodes::new(&install().await, NAMESPACE, 4);
-    let upgrade = |change: fn(&Release) -> Release| {
-        releases
-            .iter()
-            .for_each(|one| _ = change(one).upgrade(&guests).expect_success("an upgrade"));
-    };
-    let roll_back = || {
-        releases.iter().for_each(|one| {
-            _ = guests
-                .helm(&format!("rollback {}", one.name))
-                .expect_success("a rollback");
-        });
-    };
-    upgrade(Release::clone);
-    wait(&guests, "the install");
-    let (pods, witness) = (guests.pods(), Witness::start(&guests));
-    let names: Vec<String> = pods.keys().cloned().collect();
-    let first_to_go = async |pods| wait_for("a slot", DEFAULT_TIMEOUT, async || guests.replaced(pods).pop()).await;
+fn roll_back_all(nodes: &UserManagedNodes, releases: &[Release]) {
+    for release in releases {
+        nodes
+            .helm(&format!("rollback {}", release.name))
+            .expect_success("a rollback");
+    }
+}
 
-    upgrade(Release::broken);
-    let bad = first_to_go(&pods).await;
-    ledgers_go_on(names.iter().find(|name| **name != bad).unwrap(), 10).await;
-    println!("{}", guests.run("peers"));
-    roll_back();
-    wait(&guests, "the rollback");
-    assert_eq!(guests.replaced(&pods), [bad]);
-
-    let pods = guests.pods();
-    upgrade(|one| one.with_config("HTTP_MAX_CLIENT", 100));
-    wait(&guests, "a good upgrade");
-    assert_eq!(guests.replaced(&pods), names);
-
-    let (pods, selector) = (guests.pods(), "apps.kubernetes.io/pod-index");
-    let nodes = guests
+/// Drains the machine with the most validators. The PodDisruptionBudget must make the drain wait between them.
+fn assert_drain_waits_for_the_budget(nodes: &UserManagedNodes) {
+    let pods = nodes.pods();
+    let selector = "apps.kubernetes.io/pod-index";
+    let machines = nodes
         .kubectl(&format!("get pods -l {selector} -o jsonpath={{..nodeName}}"), "")
-        .expect_success("their nodes");
-    let crowded = nodes.split(' ').max_by_key(|node| nodes.matches(node).count()).unwrap();
-    let drain = guests.kubectl(
-        &format!("drain {crowded} --delete-emptydir-data --pod-selector {selector}"),
+        .expect_success("the machines");
+    let fullest = machines
+        .split(' ')
+        .max_by_key(|machine| machines.matches(machine).count())
+        .unwrap();
+
+    let drain = nodes.kubectl(
+        &format!("drain {fullest} --delete-emptydir-data --pod-selector {selector}"),
         "",
     );
-    assert!(drain.success && drain.stderr.contains("disruption budget"), "{drain:?}");
-    wait(&guests, "the drain");
-    assert!(guests.replaced(&pods).len() >= 2);
-    witness.finish();
 
-    let pods = guests.pods();
-    upgrade(Release::broken);
-    let bad = first_to_go(&pods).await;
-    for name in names.iter().filter(|name| **name != bad).take(2) {
-        guests
+    assert!(drain.success && drain.stderr.contains("disruption budget"), "{drain:?}");
+    wait_until_ready(nodes, "the drain");
+    assert!(nodes.replaced(&pods).len() >= 2);
+}
+
+async fn assert_upgrades_and_drain_are_safe(releases: &[Release]) {
+    let nodes = UserManagedNodes::new(&install().await, NAMESPACE, 4);
+    upgrade_all(&nodes, releases, Release::clone);
+    wait_until_ready(&nodes, "the install");
+    let pods = nodes.pods();
+    let monitor = DowntimeMonitor::start(&nodes);
+    let pod_names: Vec<String> = pods.keys().cloned().collect();
+
+    // A bad upgrade reaches only one pod, and the rollback repairs that pod.
+    upgrade_all(&nodes, releases, Release::broken);
+    let broken_pod = wait_for_first_replaced(&nodes, &pods).await;
+    wait_for_more_ledgers(pod_names.iter().find(|name| **name != broken_pod).unwrap(), 10).await;
+    println!("{}", nodes.run("peers"));
+    roll_back_all(&nodes, releases);
+    wait_until_ready(&nodes, "the rollback");
+    assert_eq!(nodes.replaced(&pods), [broken_pod]);
+
+    // A good upgrade reaches all pods.
+    let pods = nodes.pods();
+    upgrade_all(&nodes, releases, |release| release.with_config("HTTP_MAX_CLIENT", 100));
+    wait_until_ready(&nodes, "a good upgrade");
+    assert_eq!(nodes.replaced(&pods), pod_names);
+
+    assert_drain_waits_for_the_budget(&nodes);
+    monitor.finish();
+
+    // The user deletes two more pods during a bad upgrade, which halts the network. The rollback repairs all three.
+    let pods = nodes.pods();
+    upgrade_all(&nodes, releases, Release::broken);
+    let broken_pod = wait_for_first_replaced(&nodes, &pods).await;
+    for name in pod_names.iter().filter(|name| **name != broken_pod).take(2) {
+        nodes
             .kubectl(&format!("delete pod {name} --wait=false"), "")
-            .expect_success("a pod");
+            .expect_success("deleting a pod");
     }
     wait_for("a halt", DEFAULT_TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(2)).await;
-        (guests.pods().len() == 4 && guests.rows().values().all(|row| row["ready"] == false)).then_some(())
+        (nodes.pods().len() == 4 && nodes.rows().values().all(|row| row["ready"] == false)).then_some(())
     })
     .await;
-    roll_back();
-    wait(&guests, "the rollback of three");
-    assert_eq!(guests.replaced(&pods).len(), 3);
-    ledgers_go_on(&bad, 2).await;
+    roll_back_all(&nodes, releases);
+    wait_until_ready(&nodes, "the rollback of three");
+    assert_eq!(nodes.replaced(&pods).len(), 3);
+    wait_for_more_ledgers(&broken_pod, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_release_of_four() {
-    upgrades_and_a_drain(&[release("core", 1..=4)]).await;
+async fn one_release_with_four_pods_survives_bad_upgrades_and_a_drain() {
+    assert_upgrades_and_drain_are_safe(&[protected_release("core", 1..=4)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_releases() {
-    upgrades_and_a_drain(&[1, 2, 3, 4].map(|seed| release(&format!("core{seed}"), [seed]))).await;
+async fn four_single_pod_releases_survive_bad_upgrades_and_a_drain() {
+    assert_upgrades_and_drain_are_safe(&[1, 2, 3, 4].map(|seed| protected_release(&format!("core{seed}"), [seed])))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_release_joins_grows_and_leaves() {
-    let guests = UserManagedNodes::new(&install().await, NAMESPACE, 5);
+async fn running_release_joins_scales_and_leaves_one_pod_at_a_time() {
+    let nodes = UserManagedNodes::new(&install().await, NAMESPACE, 5);
     let peers = [0, 1, 2, 3].map(|ordinal| format!("core-{ordinal}.core.{NAMESPACE}.svc.cluster.local.:11625"));
-    let five = release("core", 1..=5).with_config("KNOWN_PEERS", json!(peers));
-    let four = Release {
+    let five_replicas = protected_release("core", 1..=5).with_config("KNOWN_PEERS", json!(peers));
+    let four_replicas = Release {
         replicas: 4,
-        ..five.clone()
+        ..five_replicas.clone()
     };
-    let plain = four.without_join_label();
-    plain.upgrade(&guests).expect_success("the install");
+    let unlabelled = four_replicas.without_join_label();
+    unlabelled.upgrade(&nodes).expect_success("the install");
     for ordinal in 0..4 {
-        ledgers_go_on(&format!("core-{ordinal}"), 2).await;
+        wait_for_more_ledgers(&format!("core-{ordinal}"), 2).await;
     }
-    let witness = Witness::start(&guests);
-    for (what, release, replaced) in [
-        ("the join", &four, 4),
-        ("five", &five, 0),
-        ("four", &four, 1),
-        ("the leave", &plain, 4),
+
+    let monitor = DowntimeMonitor::start(&nodes);
+    for (step, release, replaced_pods) in [
+        ("adding the label", &four_replicas, 4),
+        ("scaling up", &five_replicas, 0),
+        ("scaling down", &four_replicas, 1),
+        ("removing the label", &unlabelled, 4),
     ] {
-        let pods = guests.pods();
-        release.upgrade(&guests).expect_success(what);
-        wait(&guests, what);
-        assert_eq!(guests.replaced(&pods).len(), replaced, "{what}");
+        let pods = nodes.pods();
+        release.upgrade(&nodes).expect_success(step);
+        wait_until_ready(&nodes, step);
+        assert_eq!(nodes.replaced(&pods).len(), replaced_pods, "{step}");
     }
-    ledgers_go_on("core-3", 2).await;
-    witness.finish();
-    let strategy = guests.kubectl("get statefulset core -o jsonpath={.spec.updateStrategy.type}", "");
-    assert_eq!(strategy.expect_success("its strategy"), "RollingUpdate");
+
+    wait_for_more_ledgers("core-3", 2).await;
+    monitor.finish();
+    let strategy = nodes.kubectl("get statefulset core -o jsonpath={.spec.updateStrategy.type}", "");
+    assert_eq!(strategy.expect_success("the update strategy"), "RollingUpdate");
 }

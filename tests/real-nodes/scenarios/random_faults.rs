@@ -33,7 +33,7 @@ impl Fault {
         Self::RpcDeleted,
     ];
 
-    async fn strike(self, network: &Network, name: &str) {
+    async fn inject(self, network: &Network, name: &str) {
         let delete = |what: &str| drop(network.kubectl(&format!("delete {what}")));
         match self {
             Self::PodDeleted => delete(&format!("pod/{name}-0")),
@@ -53,40 +53,45 @@ impl Fault {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn payments_outlast_random_faults() {
+async fn random_faults_cause_no_fork_and_lose_no_payment() {
     if !has_real_servers() {
         return println!("skipped: payments through random faults: the stand-ins have no transactions");
     }
-    let given = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seed = given("SEED").unwrap_or_else(random::seed);
+    let env_number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let seed = env_number("SEED").unwrap_or_else(random::seed);
     println!("SEED={seed}");
+
     let network = Network::with_servers("--throwaway --quickstart").await;
-    network.directory("apply");
-    assert!(network.run("wait").0);
+    network.apply();
+    network.run_checked("wait");
 
     let _forward = network.forward("--port=8000");
-    let work = tempfile::tempdir().unwrap();
-    let stop = work.path().join("stop");
+    let work_dir = tempfile::tempdir().unwrap();
+    let stop_file = work_dir.path().join("stop");
     let mut client = Command::new(std::env::var("PYTHON").unwrap_or("python3".to_owned()));
     client
         .arg(root().join("tests/real-nodes/lanes/pay.py"))
         .arg("Standalone Network ; February 2017");
     client
         .args(["http://localhost:8000/rpc", "load", "http://localhost:8000/friendbot"])
-        .arg(&stop)
+        .arg(&stop_file)
         .arg("inf");
-    let client = Process::once_it_says(&mut client, "paying");
+    let client = Process::start_and_wait_for(&mut client, "paying");
 
-    let (mut random, mut hashes) = (Random::new(seed), Hashes::default());
-    for _ in 0..given("FAULTS").unwrap_or(8) {
-        let (fault, name) = (random.one_of(&Fault::ALL).unwrap(), random.one_of(&FOUR).unwrap());
+    let mut random = Random::new(seed);
+    let mut hashes = Hashes::default();
+    for _ in 0..env_number("FAULTS").unwrap_or(8) {
+        let fault = random.one_of(&Fault::ALL).unwrap();
+        let name = random.one_of(&FOUR).unwrap();
         println!("{fault:?}, {name}");
-        fault.strike(&network, name).await;
-        println!("  all four have ledger {}", hashes.agree_again(&network).await);
+        fault.inject(&network, name).await;
+
+        println!("  all four have ledger {}", hashes.wait_for_agreement(&network).await);
         network.until_all_vote().await;
-        assert!(network.run("wait --timeout=7m").0);
+        network.run_checked("wait --timeout=7m");
     }
-    std::fs::write(stop, "").unwrap();
+
+    std::fs::write(stop_file, "").unwrap();
     // The client compares the payee's balance with the payments that were confirmed.
-    println!("{}", client.last_line_of_success());
+    println!("{}", client.wait_for_success());
 }

@@ -1,4 +1,5 @@
-//! Upgrades to the next major release of Stellar, and the ways back. These scenarios need the real programs.
+//! Upgrades a network to the next major release of Stellar, and reverts it. A revert is possible until the validators
+//! vote for the new protocol. These scenarios need the real programs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use test_kit::{Cluster, UserManagedNodes, wait_for};
 
 use crate::NAMESPACE;
 use crate::client::Rpc;
-use crate::gate::stellar_nodes::at_rest;
+use crate::fixtures::at_rest;
 use crate::hashes::Hashes;
 use crate::network::{LONG, Network, version};
 
@@ -21,7 +22,7 @@ struct Release {
 
 impl Release {
     /// Returns the current release and the next, if the nodes have their images.
-    fn both() -> Option<(Self, Self)> {
+    fn current_and_next() -> Option<(Self, Self)> {
         let old = Self {
             core: version("core")?,
             rpc: version("rpc")?,
@@ -52,25 +53,25 @@ fn edit_versions(network: &Network, from: &Release, to: &Release) {
 }
 
 async fn start(network: &Network, validators: usize) -> (UserManagedNodes, Rpc) {
-    network.directory("apply");
-    let guests = UserManagedNodes::new(&Cluster::connect(), NAMESPACE, validators);
-    at_rest(&guests, validators, &BTreeMap::new()).await;
-    (guests, Rpc::of(network, "rpc"))
+    network.apply();
+    let nodes = UserManagedNodes::new(&Cluster::connect(), NAMESPACE, validators);
+    at_rest(&nodes, validators, &BTreeMap::new()).await;
+    (nodes, Rpc::new(network, "rpc"))
 }
 
 /// Applies the directory, and waits until each validator votes in a new pod.
-async fn roll_out(network: &Network, guests: &UserManagedNodes) {
-    let mut pods = guests.pods();
+async fn roll_out(network: &Network, nodes: &UserManagedNodes) {
+    let mut pods = nodes.pods();
     pods.retain(|name, _| name.starts_with("validator"));
 
-    let output = network.try_directory("apply");
+    let output = network.try_apply();
     assert!(output.success && !output.stderr.contains("new volume"), "{output:?}");
     print!("{}", output.stderr);
-    at_rest(guests, pods.len(), &pods).await;
+    at_rest(nodes, pods.len(), &pods).await;
 }
 
 /// Waits for the protocol of `release`, and checks that all pods are Ready with that release by then.
-async fn until_vote_passes(network: &Network, release: &Release) {
+async fn wait_for_protocol_vote(network: &Network, release: &Release) {
     wait_for("the protocol vote", LONG, async || {
         tokio::time::sleep(Duration::from_secs(3)).await;
         (network.ledger("validator-1")["version"] == release.protocol()).then_some(())
@@ -111,7 +112,7 @@ impl Payer {
     }
 
     /// Waits for two more confirmations, and returns the total.
-    async fn until_it_pays(&self) -> u16 {
+    async fn wait_for_more_payments(&self) -> u16 {
         let goal = self.confirmed.load(Ordering::Relaxed) + 2;
         wait_for("more payments", LONG, async || {
             Some(self.confirmed.load(Ordering::Relaxed)).filter(|count| *count >= goal)
@@ -121,32 +122,36 @@ impl Payer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn payments_outlast_an_upgrade_its_revert_and_the_vote() {
-    let Some((old, new)) = Release::both() else {
+async fn no_payment_is_lost_in_an_upgrade_a_revert_and_a_protocol_vote() {
+    let Some((old, new)) = Release::current_and_next() else {
         return println!("skipped: an upgrade of Stellar: set NEXT_CORE_IMAGE");
     };
     let network = Network::with_servers("--throwaway --quickstart").await;
     network.edit("kustomization.yaml", "protocolVersion: Newest", &old.protocol_setting());
-    let (guests, rpc) = start(&network, 4).await;
+    let (nodes, rpc) = start(&network, 4).await;
     let payer = Payer::start(rpc.clone());
-    payer.until_it_pays().await;
+    payer.wait_for_more_payments().await;
     let list_volumes = "get pvc -o jsonpath={..volumeName}";
     let volumes = network.kubectl(list_volumes);
 
     for (from, to) in [(&old, &new), (&new, &old)] {
         edit_versions(&network, from, to);
-        roll_out(&network, &guests).await;
-        println!("== {} runs, after {} payments", to.core, payer.until_it_pays().await);
+        roll_out(&network, &nodes).await;
+        println!(
+            "== {} runs, after {} payments",
+            to.core,
+            payer.wait_for_more_payments().await
+        );
         assert_eq!(network.ledger("validator-1")["version"], old.protocol());
     }
 
     // Raise the protocol together with the versions, so that only the operator keeps the vote from coming too early.
     edit_versions(&network, &old, &new);
     network.edit("kustomization.yaml", &old.protocol_setting(), &new.protocol_setting());
-    network.directory("apply");
-    until_vote_passes(&network, &new).await;
+    network.apply();
+    wait_for_protocol_vote(&network, &new).await;
 
-    let confirmed = payer.until_it_pays().await;
+    let confirmed = payer.wait_for_more_payments().await;
     drop(payer);
     for account in 1..=confirmed {
         assert!(
@@ -155,23 +160,23 @@ async fn payments_outlast_an_upgrade_its_revert_and_the_vote() {
         );
     }
     println!("== all {confirmed} confirmed payments have arrived");
-    Hashes::default().agree_again(&network).await;
+    Hashes::default().wait_for_agreement(&network).await;
     assert_eq!(network.kubectl(list_volumes), volumes);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mistakes_before_and_after_the_vote_can_be_repaired() {
-    let Some((old, new)) = Release::both() else {
+async fn bad_images_before_and_after_the_protocol_vote_can_be_repaired() {
+    let Some((old, new)) = Release::current_and_next() else {
         return println!("skipped: mistakes in an upgrade of Stellar: set NEXT_CORE_IMAGE");
     };
     let network = Network::with_servers("--throwaway --quickstart --validators=1").await;
-    let (guests, rpc) = start(&network, 1).await;
+    let (nodes, rpc) = start(&network, 1).await;
     rpc.pay(1).await;
 
     println!("== a typo in the RPC image holds the vote, so a revert still works");
     edit_versions(&network, &old, &new);
     network.edit("kustomization.yaml", "stellar/stellar-rpc", "localhost/no-such-image");
-    roll_out(&network, &guests).await;
+    roll_out(&network, &nodes).await;
     network.until_condition("validator-1", "Upgraded", "rpc").await;
     let now = network.until_ledger("validator-1", 1).await;
     network.until_ledger("validator-1", now + 60).await;
@@ -179,13 +184,13 @@ async fn mistakes_before_and_after_the_vote_can_be_repaired() {
 
     edit_versions(&network, &new, &old);
     network.edit("kustomization.yaml", "localhost/no-such-image", "stellar/stellar-rpc");
-    roll_out(&network, &guests).await;
+    roll_out(&network, &nodes).await;
     rpc.pay(2).await;
 
     println!("== after the vote, the webhook refuses a revert");
     edit_versions(&network, &old, &new);
-    network.directory("apply");
-    until_vote_passes(&network, &new).await;
+    network.apply();
+    wait_for_protocol_vote(&network, &new).await;
     network.kubectl(&format!(
         "wait stellarnode/validator-1 --for=jsonpath={{.status.ledger.protocolVersion}}={} --timeout=2m",
         new.protocol()
@@ -193,7 +198,7 @@ async fn mistakes_before_and_after_the_vote_can_be_repaired() {
     rpc.pay(3).await;
 
     edit_versions(&network, &new, &old);
-    let refusal = network.try_directory("apply");
+    let refusal = network.try_apply();
     assert!(
         !refusal.success && refusal.stderr.matches("cannot go back").count() == 2,
         "{refusal:?}"
@@ -209,6 +214,6 @@ async fn mistakes_before_and_after_the_vote_can_be_repaired() {
     assert!(!peers.contains("stellar-operator recover"));
 
     // Each payment needs the sequence number of the previous payment, so none has been lost.
-    roll_out(&network, &guests).await;
+    roll_out(&network, &nodes).await;
     rpc.pay(4).await;
 }

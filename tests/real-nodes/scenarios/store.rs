@@ -1,4 +1,4 @@
-//! An S3 server with one bucket.
+//! An S3 server with one bucket, run by rclone, and snapshots of its files.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use flate2::read::GzDecoder;
 use tempfile::TempDir;
 
-/// Beside the control plane, in the cluster's own network namespace.
+/// The server's address, beside the control plane in the cluster's own network namespace.
 pub(crate) const STORE: &str = "10.99.0.1:8080";
 
 pub(crate) struct Store {
@@ -25,7 +25,8 @@ impl Drop for Store {
 }
 
 impl Store {
-    /// `None` if the scenario has to be skipped.
+    /// Starts `rclone serve s3` with the extra `flags`. Returns `None` if rclone is missing, so that the scenario can
+    /// skip.
     pub(crate) fn start(flags: &[&str]) -> Option<Self> {
         let help = Command::new("rclone").args(["serve", "s3", "--help"]).output();
         if !help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--auth-key")) {
@@ -51,13 +52,14 @@ impl Store {
         assert!(sent.unwrap().success());
     }
 
-    /// All files but the root states.
+    /// Reads all files, except each archive's root state in `.well-known`, which changes with every checkpoint.
     pub(crate) fn files(&self) -> Files {
-        let (mut files, mut open) = (BTreeMap::new(), vec![self.directory.path().to_owned()]);
-        while let Some(path) = open.pop() {
+        let mut files = BTreeMap::new();
+        let mut pending = vec![self.directory.path().to_owned()];
+        while let Some(path) = pending.pop() {
             match fs::read_dir(&path) {
                 Ok(_) if path.ends_with(".well-known") => {}
-                Ok(entries) => open.extend(entries.map(|entry| entry.unwrap().path())),
+                Ok(entries) => pending.extend(entries.map(|entry| entry.unwrap().path())),
                 Err(_) => _ = files.insert(path.clone(), fs::read(path).unwrap_or_default()),
             }
         }
@@ -65,6 +67,7 @@ impl Store {
     }
 }
 
+/// The path and content of each file in the store.
 #[derive(PartialEq)]
 pub(crate) struct Files(BTreeMap<PathBuf, Vec<u8>>);
 
@@ -90,7 +93,8 @@ impl Files {
             .unwrap()
     }
 
-    /// The content of the files below a prefix. stellar-core packs a file anew for each upload, and gzip records the time.
+    /// Keeps the files below `prefix`, and decompresses them. stellar-core compresses a file anew for each upload, and
+    /// gzip records the time.
     pub(crate) fn unpacked(mut self, prefix: &str) -> Self {
         self.0.retain(|path, _| path.iter().any(|part| part == prefix));
         for bytes in self.0.values_mut() {
@@ -102,13 +106,15 @@ impl Files {
         self
     }
 
-    pub(crate) fn are_kept_up_to(mut self, last: u32, after: &Self) {
+    /// Asserts that `after` still has all buckets, and all files up to checkpoint `last`, with the same content.
+    pub(crate) fn assert_unchanged_up_to(mut self, last: u32, after: &Self) {
         self.0
             .retain(|path, old| checkpoint_of(path) <= Some(last) && after.0.get(path) != Some(old));
         assert!(self.0.is_empty(), "changed: {:?}", self.0.keys());
     }
 }
 
+/// Returns the checkpoint in a file name such as `ledger-0000003f.xdr.gz`.
 pub(crate) fn checkpoint_of(path: &Path) -> Option<u32> {
     u32::from_str_radix(path.file_name()?.to_str()?.split(['-', '.']).nth(1)?, 16).ok()
 }

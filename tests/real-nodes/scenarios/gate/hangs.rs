@@ -5,18 +5,19 @@ use std::time::Duration;
 use serde_json::json;
 use test_kit::wait_for;
 
-use super::stellar_nodes::{at_rest, generated, good_change, patch_all};
 use super::{HOLD_SECONDS, closes_ledgers};
+use crate::fixtures::{at_rest, generated, good_change, patch_all};
 use crate::network::{LONG, signal};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_hangs_after_ten_seconds_reaches_one_of_three() {
-    let (network, guests) = generated("--validators 3", 3).await;
-    let mut pods = guests.pods();
+async fn rollout_stops_when_the_first_changed_validator_hangs_after_ten_seconds() {
+    let (network, nodes) = generated("--validators 3", 3).await;
+    let mut pods = nodes.pods();
 
-    patch_all(&guests, &good_change());
+    patch_all(&nodes, &good_change());
     wait_for("the first new pod to be Ready", LONG, async || {
         tokio::time::sleep(Duration::from_secs(1)).await;
+        // Prints `2True` once the pod has the annotation of `good_change` and is Ready.
         let fields = r#"{.metadata.annotations.example\.org/build}{.status.conditions[?(@.type=="Ready")].status}"#;
         let state = network.try_kubectl(&format!("get pod validator-1-0 -o jsonpath={fields}"));
         (state.stdout == "2True").then_some(())
@@ -26,29 +27,30 @@ async fn a_change_that_hangs_after_ten_seconds_reaches_one_of_three() {
     signal("validator-1", "-STOP");
 
     tokio::time::sleep(Duration::from_secs(2 * HOLD_SECONDS)).await;
-    println!("{}", guests.run("peers"));
-    assert_eq!(guests.replaced(&pods), ["validator-1-0"]);
+    println!("{}", nodes.run("peers"));
+    assert_eq!(nodes.replaced(&pods), ["validator-1-0"]);
 
-    patch_all(&guests, &json!({ "podAnnotations": { "example.org/build": null } }));
+    // Reverting the change replaces the hung pod.
+    patch_all(&nodes, &json!({ "podAnnotations": { "example.org/build": null } }));
     pods.retain(|name, _| name == "validator-1-0");
-    at_rest(&guests, 3, &pods).await;
-    closes_ledgers(&guests, "validator-1", 5).await;
+    at_rest(&nodes, 3, &pods).await;
+    closes_ledgers(&nodes, "validator-1", 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hung_validator_is_restarted_and_the_network_continues() {
-    let (_network, guests) = generated("--validators 3", 3).await;
-    let pods = guests.pods();
+async fn hung_validator_is_reported_then_restarted_and_the_network_resumes() {
+    let (_network, nodes) = generated("--validators 3", 3).await;
+    let pods = nodes.pods();
     let mut hung_pod = pods.clone();
     hung_pod.retain(|name, _| name == "validator-2-0");
 
     signal("validator-2", "-STOP");
     tokio::time::sleep(Duration::from_secs(240)).await;
-    let status = guests.run("peers");
+    let status = nodes.run("peers");
     println!("{status}");
-    assert!(status.contains("CoreHung") && guests.replaced(&pods).is_empty());
+    assert!(status.contains("CoreHung") && nodes.replaced(&pods).is_empty());
 
-    at_rest(&guests, 3, &hung_pod).await;
-    assert_eq!(guests.replaced(&pods), ["validator-2-0"]);
-    closes_ledgers(&guests, "validator-2", 5).await;
+    at_rest(&nodes, 3, &hung_pod).await;
+    assert_eq!(nodes.replaced(&pods), ["validator-2-0"]);
+    closes_ledgers(&nodes, "validator-2", 5).await;
 }

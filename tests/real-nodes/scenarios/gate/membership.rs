@@ -4,7 +4,7 @@ use serde_json::json;
 use test_kit::wait_for;
 
 use super::closes_ledgers;
-use super::stellar_nodes::{at_rest, generated, good_change, patch, patch_all};
+use crate::fixtures::{at_rest, generated, good_change, patch_all, patch_spec};
 use crate::network::{LONG, Network};
 
 /// Returns how many pod templates each of the first four validators has had.
@@ -14,38 +14,39 @@ fn template_counts(network: &Network) -> [usize; 4] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_join_and_a_suspension_each_cost_one_restart() {
-    let (network, guests) = generated("--throwaway", 4).await;
+async fn adding_or_suspending_a_validator_restarts_each_other_validator_once() {
+    let (network, nodes) = generated("--throwaway", 4).await;
     let before = template_counts(&network);
 
-    let pods = guests.pods();
-    assert!(network.run("init own --add-validator").0);
-    network.directory("apply");
-    at_rest(&guests, 5, &pods).await;
+    let pods = nodes.pods();
+    network.run_checked("init own --add-validator");
+    network.apply();
+    at_rest(&nodes, 5, &pods).await;
     assert_eq!(template_counts(&network), before.map(|count| count + 1));
 
-    let pods = guests.pods();
-    patch(&guests, "validator-5", &json!({ "suspended": true }));
-    at_rest(&guests, 4, &pods).await;
-    closes_ledgers(&guests, "validator-1", 20).await;
+    let pods = nodes.pods();
+    patch_spec(&nodes, "validator-5", &json!({ "suspended": true }));
+    at_rest(&nodes, 4, &pods).await;
+    closes_ledgers(&nodes, "validator-1", 20).await;
     // The set of four brings the first template back, whereas a restart for peers would add another.
     assert_eq!(template_counts(&network), before.map(|count| count + 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_commit_removes_the_fifth_and_changes_the_others() {
-    let (network, guests) = generated("--throwaway --validators 5", 5).await;
+async fn spec_change_and_removal_of_a_validator_both_roll_out_when_simultaneous() {
+    let (network, nodes) = generated("--throwaway --validators 5", 5).await;
     let before = template_counts(&network);
-    let pods = guests.pods();
+    let pods = nodes.pods();
 
-    patch_all(&guests, &good_change());
+    patch_all(&nodes, &good_change());
     network.kubectl("delete stellarnode validator-5");
 
-    wait_for("the smaller set", LONG, async || {
-        (guests.replaced(&pods).len() == 5).then_some(())
+    wait_for("all five pods to be gone", LONG, async || {
+        (nodes.replaced(&pods).len() == 5).then_some(())
     })
     .await;
-    at_rest(&guests, 4, &pods).await;
+    at_rest(&nodes, 4, &pods).await;
+    // The spec change and the smaller quorum set each add a template.
     assert_eq!(template_counts(&network), before.map(|count| count + 2));
-    closes_ledgers(&guests, "validator-1", 5).await;
+    closes_ledgers(&nodes, "validator-1", 5).await;
 }

@@ -3,38 +3,38 @@
 use jiff::Timestamp;
 use test_kit::UserManagedNodes;
 
-use super::stellar_nodes::{at_rest, generated, good_change, patch_all};
 use super::{HOLD_SECONDS, closes_ledgers};
+use crate::fixtures::{at_rest, generated, good_change, patch_all};
 
 /// Makes a change that must replace every pod and end with `count` validators. Returns its duration in seconds.
 #[expect(clippy::disallowed_methods, reason = "the kubelets use the real clock")]
-async fn measure(guests: &UserManagedNodes, count: usize, change: impl FnOnce()) -> i64 {
-    let pods = guests.pods();
-    let began = Timestamp::now();
+async fn measure(nodes: &UserManagedNodes, count: usize, change: impl FnOnce()) -> i64 {
+    let pods = nodes.pods();
+    let started = Timestamp::now();
     change();
 
     // The second wait covers a late restart, and lets the last slot end before the next measurement.
-    at_rest(guests, count, &pods).await;
-    closes_ledgers(guests, "validator-1", HOLD_SECONDS).await;
-    at_rest(guests, count, &pods).await;
+    at_rest(nodes, count, &pods).await;
+    closes_ledgers(nodes, "validator-1", HOLD_SECONDS).await;
+    at_rest(nodes, count, &pods).await;
 
     let field = "{.items[*].status.conditions[?(@.type=='Ready')].lastTransitionTime}";
     let command = format!("get pods -l app.kubernetes.io/component=validator -o jsonpath={field}");
-    let times = guests.kubectl(&command, "").expect_success("the pods");
+    let times = nodes.kubectl(&command, "").expect_success("the pods");
     let last_ready: Timestamp = times.split(' ').max().unwrap().parse().unwrap();
-    assert!(last_ready > began);
-    last_ready.duration_since(began).as_secs()
+    assert!(last_ready > started);
+    last_ready.duration_since(started).as_secs()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_of_four_and_a_join() {
-    let (network, guests) = generated("--throwaway", 4).await;
-    closes_ledgers(&guests, "validator-1", HOLD_SECONDS).await;
+async fn measures_an_upgrade_of_four_validators_and_the_join_of_a_fifth() {
+    let (network, nodes) = generated("--throwaway", 4).await;
+    closes_ledgers(&nodes, "validator-1", HOLD_SECONDS).await;
 
-    let seconds = measure(&guests, 4, || patch_all(&guests, &good_change())).await;
+    let seconds = measure(&nodes, 4, || patch_all(&nodes, &good_change())).await;
     println!("the upgrade of four took {seconds} s");
 
-    assert!(network.run("init own --add-validator").0);
-    let seconds = measure(&guests, 5, || network.directory("apply")).await;
+    network.run_checked("init own --add-validator");
+    let seconds = measure(&nodes, 5, || network.apply()).await;
     println!("the join took {seconds} s");
 }
