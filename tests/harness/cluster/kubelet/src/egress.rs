@@ -15,7 +15,7 @@ use tokio::net::{TcpStream, UnixListener, UnixStream};
 
 use crate::served::local_port;
 
-const LONGEST_REQUEST: usize = 4096;
+const MAX_REQUEST_BYTES: usize = 4096;
 const REFUSED: &str = "403 the test cluster connects to nothing outside this machine";
 
 /// Serves the proxy at this abstract Unix socket until the process ends.
@@ -38,7 +38,7 @@ pub(crate) async fn serve(client: Client, socket: &str) -> anyhow::Result<()> {
 
 async fn tunnel(client: Client, mut from: UnixStream) -> anyhow::Result<()> {
     let target = target(&mut from).await?;
-    let connected = match on_loopback(&client, &target).await {
+    let connected = match resolve_to_loopback(&client, &target).await {
         Ok(Some(address)) => TcpStream::connect(address)
             .await
             .map_err(|error| format!("502 {address}: {error}")),
@@ -51,9 +51,10 @@ async fn tunnel(client: Client, mut from: UnixStream) -> anyhow::Result<()> {
             from.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
             copy_bidirectional(&mut from, &mut to).await?;
         }
-        Err(why) => {
-            tracing::info!(target, why, "refused");
-            from.write_all(format!("HTTP/1.1 {why}\r\n\r\n").as_bytes()).await?;
+        Err(status_line) => {
+            tracing::info!(target, why = status_line, "refused");
+            from.write_all(format!("HTTP/1.1 {status_line}\r\n\r\n").as_bytes())
+                .await?;
         }
     }
     Ok(())
@@ -64,7 +65,7 @@ async fn target(from: &mut UnixStream) -> anyhow::Result<String> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
         let read = from.read_buf(&mut request).await?;
-        anyhow::ensure!(read > 0 && request.len() <= LONGEST_REQUEST, "no CONNECT request");
+        anyhow::ensure!(read > 0 && request.len() <= MAX_REQUEST_BYTES, "no CONNECT request");
     }
     let request = String::from_utf8(request)?;
     let mut words = request.split(' ');
@@ -73,7 +74,7 @@ async fn target(from: &mut UnixStream) -> anyhow::Result<String> {
 }
 
 /// The address of loopback that a target leads to; `None` if there is none.
-async fn on_loopback(client: &Client, target: &str) -> anyhow::Result<Option<SocketAddr>> {
+async fn resolve_to_loopback(client: &Client, target: &str) -> anyhow::Result<Option<SocketAddr>> {
     let target = target.replace("localhost:", "127.0.0.1:");
     let Ok(address) = target.parse::<SocketAddr>() else {
         return Ok(None);
@@ -120,9 +121,10 @@ async fn pod_of_service(client: &Client, service: &Service, port: u16) -> kube::
     let pods = pods.list(&ListParams::default().labels(&selector.join(","))).await?;
     let ready = pods.items.iter().filter(|pod| is_ready(pod));
     let ports: Vec<u16> = ready.filter_map(|pod| local_port(pod, &target)).collect();
-    Ok(any_of(&ports))
+    Ok(round_robin(&ports))
 }
 
+/// Returns the local port that stands for a pod's address and port.
 async fn pod_at(client: &Client, address: SocketAddr) -> kube::Result<Option<u16>> {
     let at = ListParams::default().fields(&format!("status.podIP={}", address.ip()));
     let pods = Api::<Pod>::all(client.clone()).list(&at).await?;
@@ -138,8 +140,7 @@ fn is_ready(pod: &Pod) -> bool {
             .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// One of several, in turn.
-fn any_of(ports: &[u16]) -> Option<u16> {
+fn round_robin(ports: &[u16]) -> Option<u16> {
     static NEXT: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
     let next = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     ports.get(next.checked_rem(ports.len())?).copied()

@@ -43,7 +43,7 @@ pub(crate) fn resolve(container: &Container, pod: &Pod, sources: &Sources) -> Re
 
 fn referenced(source: &EnvVarSource, pod: &Pod, sources: &Sources) -> Result<Option<String>, String> {
     if let Some(field) = &source.field_ref {
-        return field_of(pod, &field.field_path)
+        return pod_field(pod, &field.field_path)
             .map(Some)
             .ok_or_else(|| format!("unknown field {}", field.field_path));
     }
@@ -63,7 +63,7 @@ fn referenced(source: &EnvVarSource, pod: &Pod, sources: &Sources) -> Result<Opt
     }
 }
 
-pub(crate) fn field_of(pod: &Pod, path: &str) -> Option<String> {
+pub(crate) fn pod_field(pod: &Pod, path: &str) -> Option<String> {
     let quoted = |prefix: &str| path.strip_prefix(prefix)?.strip_suffix("']");
     let spec = pod.spec.as_ref()?;
     let status = pod.status.clone().unwrap_or_default();
@@ -95,26 +95,26 @@ pub(crate) fn field_of(pod: &Pod, path: &str) -> Option<String> {
 
 /// Expands as Kubernetes does: `$(NAME)` of a known variable is replaced, `$$` is a dollar sign, all else stays.
 pub(crate) fn expand(text: &str, env: &BTreeMap<String, String>) -> String {
-    let mut written = String::with_capacity(text.len());
+    let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(dollar) = rest.find('$') {
-        written.push_str(&rest[..dollar]);
+        expanded.push_str(&rest[..dollar]);
         rest = &rest[dollar + 1..];
         if let Some(after) = rest.strip_prefix('$') {
-            written.push('$');
+            expanded.push('$');
             rest = after;
         } else if let Some((name, after)) = rest.strip_prefix('(').and_then(|inner| inner.split_once(')')) {
             match env.get(name) {
-                Some(value) => written.push_str(value),
-                None => written.extend(["$(", name, ")"]),
+                Some(value) => expanded.push_str(value),
+                None => expanded.extend(["$(", name, ")"]),
             }
             rest = after;
         } else {
-            written.push('$');
+            expanded.push('$');
         }
     }
-    written.push_str(rest);
-    written
+    expanded.push_str(rest);
+    expanded
 }
 
 #[cfg(test)]
@@ -128,19 +128,20 @@ mod tests {
     use crate::sources::{Data, Sources};
 
     #[test]
-    fn expansion_equals_that_of_kubernetes() {
+    fn expand_follows_the_rules_of_kubernetes() {
         let env = BTreeMap::from([("A".to_owned(), "1".to_owned()), ("B".to_owned(), "$(A)".to_owned())]);
-        for (text, expected) in [
-            ("$(A)", "1"),
-            ("x$(A)y$(A)", "x1y1"),
-            ("$(B)", "$(A)"),
-            ("$(C)", "$(C)"),
-            ("$$(A)", "$(A)"),
-            ("$$$(A)", "$1"),
-            ("$A $", "$A $"),
-            ("$(A", "$(A"),
+
+        for (case, text, expected) in [
+            ("known variable", "$(A)", "1"),
+            ("repeated variable", "x$(A)y$(A)", "x1y1"),
+            ("value is not expanded again", "$(B)", "$(A)"),
+            ("unknown variable", "$(C)", "$(C)"),
+            ("escaped dollar", "$$(A)", "$(A)"),
+            ("escaped dollar, then variable", "$$$(A)", "$1"),
+            ("no parentheses", "$A $", "$A $"),
+            ("unclosed parenthesis", "$(A", "$(A"),
         ] {
-            assert_eq!(expand(text, &env), expected, "{text}");
+            assert_eq!(expand(text, &env), expected, "{case}");
         }
     }
 
@@ -153,6 +154,7 @@ mod tests {
         .unwrap()
     }
 
+    /// The ConfigMap `peers` and the Secret `seed`, each with only the key `KNOWN_PEERS`.
     fn sources() -> Sources {
         let peers = Data::from([("KNOWN_PEERS".to_owned(), b"a\nb".to_vec())]);
         Sources::new([("peers".to_owned(), peers.clone())], [("seed".to_owned(), peers)])
@@ -164,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn references_are_resolved() {
+    fn resolve_reads_pod_fields_and_config_maps_and_skips_missing_optionals() {
         let env = resolved(
             &json!([
                 { "name": "IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } },
@@ -177,6 +179,7 @@ mod tests {
             &json!([{ "prefix": "P_", "configMapRef": { "name": "peers" } }]),
         )
         .unwrap();
+
         let expected = [
             ("ADDRESS", "10.1.2.3:1"),
             ("IP", "10.1.2.3"),
@@ -191,23 +194,19 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_reference_is_an_error_unless_optional() {
-        for (source, part) in [
-            (
-                json!({ "configMapKeyRef": { "name": "no", "key": "k" } }),
-                "configmap \"no\" not found",
-            ),
-            (
-                json!({ "secretKeyRef": { "name": "seed", "key": "k" } }),
-                "couldn't find key k in secret seed",
-            ),
-            (
-                json!({ "fieldRef": { "fieldPath": "spec.hostname" } }),
-                "unknown field spec.hostname",
-            ),
+    fn resolve_fails_when_a_required_reference_is_missing() {
+        let no_config_map = json!({ "configMapKeyRef": { "name": "no", "key": "k" } });
+        let no_key = json!({ "secretKeyRef": { "name": "seed", "key": "k" } });
+        let no_field = json!({ "fieldRef": { "fieldPath": "spec.hostname" } });
+
+        for (case, source, expected) in [
+            ("missing ConfigMap", no_config_map, "configmap \"no\" not found"),
+            ("missing key", no_key, "couldn't find key k in secret seed"),
+            ("unknown field", no_field, "unknown field spec.hostname"),
         ] {
-            let error = resolved(&json!([{ "name": "X", "valueFrom": source }]), &json!([])).unwrap_err();
-            assert!(error.contains(part), "{error}");
+            let error = resolved(&json!([{ "name": "X", "valueFrom": source }]), &json!([])).expect_err(case);
+
+            assert!(error.contains(expected), "{case}: {error}");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Gives each volume a ledger, and tells which validators are a quorum.
+//! Simulates a ledger on each volume, and decides which validators form a quorum.
 //!
-//! A volume's ledger is the file `ledger` on it: a number. Equal numbers have equal hashes.
+//! A volume's ledger is the number in its file `ledger`. Equal numbers have equal hashes.
 
 use std::collections::HashSet;
 use std::io;
@@ -8,18 +8,20 @@ use std::path::Path;
 
 use serde_json::json;
 
-const FILE: &str = "volumes/data/ledger";
-const MARKER: &str = "volumes/data/.ledger-compared";
+const LEDGER_FILE: &str = "volumes/data/ledger";
+const MARKER_FILE: &str = "volumes/data/.ledger-compared";
 
 /// The ledger on the volume of the pod with this directory.
 fn read(pod: &Path) -> u64 {
-    let text = std::fs::read_to_string(pod.join(FILE)).unwrap_or_default();
+    let text = std::fs::read_to_string(pod.join(LEDGER_FILE)).unwrap_or_default();
     text.trim().parse().unwrap_or(1)
 }
 
-/// Leaves what the container `new-db` finds: the ledger, and the last checkpoint of an external archive.
-pub(crate) fn leave_findings(pod: &Path, checkpoint: Option<&String>) -> io::Result<()> {
-    let (number, tmp) = (read(pod), pod.join("volumes/tmp"));
+/// Writes the files that the container `new-db` would leave: the volume's ledger, and the last checkpoint of an
+/// external archive.
+pub(crate) fn write_handover(pod: &Path, checkpoint: Option<&String>) -> io::Result<()> {
+    let number = read(pod);
+    let tmp = pod.join("volumes/tmp");
     let mut handover = json!({ "ledger": format!("{number}:{number:016x}") });
     // The scripts of formats 3 to 5 leave a file for each.
     let info = json!({ "info": { "ledger": { "num": number, "hash": format!("{number:016x}").repeat(4) } } });
@@ -32,13 +34,13 @@ pub(crate) fn leave_findings(pod: &Path, checkpoint: Option<&String>) -> io::Res
     std::fs::write(tmp.join(".stellar-operator/handover.json"), handover.to_string())
 }
 
-/// Notes in the volume's marker that the tasks of an order are done, as the core container does before stellar-core runs.
-pub(crate) fn finish_order(pod: &Path) -> io::Result<()> {
-    let file = pod.join(MARKER);
+/// Marks the tasks of the start permit as done, as the core container does before stellar-core runs.
+pub(crate) fn finish_start_permit(pod: &Path) -> io::Result<()> {
+    let file = pod.join(MARKER_FILE);
     let text = std::fs::read_to_string(&file).unwrap_or_default();
     let mut marker: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
     match marker.remove("unfinished") {
-        Some(_) => replace(&file, &json!(marker).to_string()),
+        Some(_) => write_atomically(&file, &json!(marker).to_string()),
         None => Ok(()),
     }
 }
@@ -48,15 +50,15 @@ pub(crate) fn close(pods: &[&Path]) {
     let next = pods.iter().map(|pod| read(pod)).max().unwrap_or(1) + 1;
     for pod in pods {
         // The pod may be gone.
-        let _ = replace(&pod.join(FILE), &next.to_string());
+        let _ = write_atomically(&pod.join(LEDGER_FILE), &next.to_string());
     }
 }
 
-/// In one step: a reader would take an empty file for the genesis ledger.
-fn replace(file: &Path, text: &str) -> io::Result<()> {
-    let part = file.with_extension("part");
-    std::fs::write(&part, text)?;
-    std::fs::rename(part, file)
+/// A reader would mistake an empty file for the genesis ledger.
+fn write_atomically(file: &Path, text: &str) -> io::Result<()> {
+    let temporary = file.with_extension("part");
+    std::fs::write(&temporary, text)?;
+    std::fs::rename(temporary, file)
 }
 
 /// A `[QUORUM_SET]`.
@@ -69,7 +71,7 @@ pub(crate) struct QuorumSet {
 
 impl QuorumSet {
     /// An alias stays as it is, and so counts as a validator that runs elsewhere.
-    pub(crate) fn of(table: &toml::Table) -> Self {
+    pub(crate) fn from_toml(table: &toml::Table) -> Self {
         let percent = table.get("THRESHOLD_PERCENT").and_then(toml::Value::as_integer);
         let members = table.get("VALIDATORS").and_then(toml::Value::as_array);
         let keys = members
@@ -79,11 +81,15 @@ impl QuorumSet {
         Self {
             percent: percent.and_then(|percent| percent.try_into().ok()).unwrap_or(67),
             keys: keys.map(str::to_owned).collect(),
-            inner: table.values().filter_map(toml::Value::as_table).map(Self::of).collect(),
+            inner: table
+                .values()
+                .filter_map(toml::Value::as_table)
+                .map(Self::from_toml)
+                .collect(),
         }
     }
 
-    /// Whether enough of its members are not among these.
+    /// Whether the set reaches its threshold without the `absent` keys.
     pub(crate) fn is_met_without(&self, absent: &HashSet<&str>) -> bool {
         let keys = self.keys.iter().filter(|key| !absent.contains(key.as_str()));
         let present = keys.count() + self.inner.iter().filter(|set| set.is_met_without(absent)).count();
@@ -96,8 +102,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_of_four_are_a_quorum() {
-        let set = QuorumSet::of(&r#"VALIDATORS=["a one", "b", "c", "d"]"#.parse().unwrap());
+    fn default_threshold_needs_three_of_four_validators() {
+        let set = QuorumSet::from_toml(&r#"VALIDATORS=["a one", "b", "c", "d"]"#.parse().unwrap());
+
         assert!(set.is_met_without(&["a"].into()));
         assert!(!set.is_met_without(&["a", "b"].into()));
     }

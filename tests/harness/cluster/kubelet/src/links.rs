@@ -21,47 +21,53 @@ use crate::ledgers::{self, QuorumSet};
 use crate::{keypair, neighbours, now, status};
 
 /// The condition of a pod that the stage `pod-voting` waits for.
-const CONDITION: &str = "test.stellar.org/Connected";
+const CONNECTED_CONDITION: &str = "test.stellar.org/Connected";
 /// The init container that renders a validator's config.
-pub(crate) const RENDERS: &str = "render-config";
+pub(crate) const RENDER_CONFIG: &str = "render-config";
 
 /// The init container that may change that config.
-pub(crate) const AWAITS: &str = "await-ledger";
+pub(crate) const AWAIT_LEDGER: &str = "await-ledger";
 
 /// How long a pod stays Ready without a quorum. A real one does for up to 45 s.
-const STALE: Duration = Duration::from_secs(15);
+const READY_WITHOUT_QUORUM: Duration = Duration::from_secs(15);
 
 /// Quorums and ledgers cost the square of a network's size, so larger networks have none.
-pub(crate) const LARGEST: usize = 32;
+pub(crate) const MAX_NETWORK_SIZE: usize = 32;
 /// The label of validators' pods with the list that they mount.
-const LIST: &str = "stellar.org/peers";
+const PEER_LIST_LABEL: &str = "stellar.org/peers";
 /// The annotation of pods whose `health` container makes stellar-core dial the members of its list.
-const DIALS: &str = "stellar.org/dials-peers";
-/// With the value `false`, a pod is one of an earlier version, without that.
-const EARLIER: &str = "test.stellar.org/dials-peers";
-const RETRY: Duration = Duration::from_millis(300);
+const DIALS_PEERS: &str = "stellar.org/dials-peers";
+/// With the value `false`, the pod behaves like that of an earlier release, which does not dial its members.
+const DIALS_PEERS_OVERRIDE: &str = "test.stellar.org/dials-peers";
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// Namespace and name of a pod, because its volume outlives the pod.
-type Key = Arc<(String, String)>;
+type PodKey = Arc<(String, String)>;
+
+#[derive(Debug, Default, PartialEq, Eq, Hash)]
+struct Group {
+    namespace: String,
+    peer_list: String,
+    passphrase: String,
+}
 
 #[derive(Debug)]
 struct Node {
-    key: Key,
-    /// Namespace, list and network.
-    group: (String, String, String),
+    key: PodKey,
+    group: Group,
     /// Its addresses by IP and by name.
     addresses: [Arc<str>; 2],
     dials: HashSet<Arc<str>>,
     dials_members: bool,
     serves: bool,
     /// The uids of the pods that it is connected to.
-    met: Vec<Arc<str>>,
+    connections: Vec<Arc<str>>,
     /// Pods with the same number reach each other.
-    part: usize,
+    partition: usize,
     directory: PathBuf,
     public_key: Option<String>,
     /// Its `[QUORUM_SET]`, if its pod compares ledgers.
-    trust: Option<QuorumSet>,
+    quorum_set: Option<QuorumSet>,
     /// The public keys of the StellarNodes of its group, when it started.
     neighbours: HashSet<String>,
     /// Since when it has been Ready without a quorum.
@@ -70,7 +76,7 @@ struct Node {
 
 impl Node {
     fn dials(&self, other: &Self) -> bool {
-        let is_member = self.group.1 == other.group.1;
+        let is_member = self.group.peer_list == other.group.peer_list;
         (self.dials_members && is_member) || other.addresses.iter().any(|address| self.dials.contains(address))
     }
 }
@@ -79,13 +85,13 @@ impl Node {
 struct State {
     /// The living pods that have rendered their config, by uid.
     nodes: BTreeMap<Arc<str>, Node>,
-    /// The last address at which each validator met each other.
-    databases: HashMap<Key, HashMap<Key, Arc<str>>>,
+    /// The peer database of each validator: the last address at which it was connected to each peer.
+    databases: HashMap<PodKey, HashMap<PodKey, Arc<str>>>,
     connected: BTreeSet<Arc<str>>,
     /// The public keys that each validator has ever reached, or had as neighbours.
-    reached: HashMap<Key, HashSet<String>>,
-    /// The number of the last part.
-    parts: usize,
+    reached: HashMap<PodKey, HashSet<String>>,
+    /// The highest partition number in use.
+    last_partition: usize,
     /// Whether a pod may have become connected.
     has_changed: bool,
 }
@@ -96,9 +102,9 @@ pub(crate) struct Links(Arc<Mutex<State>>);
 
 impl Links {
     /// Handles a changed pod; `directory` has its volumes.
-    pub(crate) fn see(&self, client: &Client, pod: &Pod, directory: &Path) {
-        let awaits = status::of(pod, AWAITS).is_some() && !status::succeeded(pod, AWAITS);
-        if awaits || !status::succeeded(pod, RENDERS) {
+    pub(crate) fn handle_change(&self, client: &Client, pod: &Pod, directory: &Path) {
+        let awaits_ledger = status::find(pod, AWAIT_LEDGER).is_some() && !status::succeeded(pod, AWAIT_LEDGER);
+        if awaits_ledger || !status::succeeded(pod, RENDER_CONFIG) {
             return;
         }
         if pod.metadata.deletion_timestamp.is_some() {
@@ -106,7 +112,7 @@ impl Links {
             return;
         }
         let Ok(mut state) = self.0.lock() else { return };
-        state.note(pod, directory);
+        state.record(pod, directory);
         state.publish(client);
     }
 
@@ -140,53 +146,63 @@ impl State {
         }
     }
 
-    fn expired(&mut self) -> Vec<(Arc<str>, Key)> {
-        let is_over = |since: &mut Instant| since.elapsed() > STALE;
+    fn expired(&mut self) -> Vec<(Arc<str>, PodKey)> {
+        let is_expired = |since: &mut Instant| since.elapsed() > READY_WITHOUT_QUORUM;
         let mut expired = Vec::new();
         for (uid, node) in &mut self.nodes {
-            if node.alone_since.take_if(is_over).is_some() && self.connected.remove(uid) {
+            if node.alone_since.take_if(is_expired).is_some() && self.connected.remove(uid) {
                 expired.push((Arc::clone(uid), Arc::clone(&node.key)));
             }
         }
         expired
     }
 
-    /// The serving pods that are in no quorum of those that they reach. The others close a ledger.
+    /// Returns the serving pods whose partition has no quorum for them. Closes a ledger for all other serving pods.
     fn without_quorum(&mut self) -> HashSet<Arc<str>> {
-        let mut parts: HashMap<usize, Vec<(&Arc<str>, &Node)>> = HashMap::new();
+        let mut partitions: HashMap<usize, Vec<(&Arc<str>, &Node)>> = HashMap::new();
         for (uid, node) in self.nodes.iter().filter(|(_, node)| node.serves) {
-            parts.entry(node.part).or_default().push((uid, node));
+            partitions.entry(node.partition).or_default().push((uid, node));
         }
+
         let mut without = HashSet::new();
-        for mut part in parts.into_values().filter(|part| part.len() <= LARGEST) {
-            if part.iter().all(|(_, node)| node.trust.is_none()) {
+        for mut partition in partitions
+            .into_values()
+            .filter(|partition| partition.len() <= MAX_NETWORK_SIZE)
+        {
+            if partition.iter().all(|(_, node)| node.quorum_set.is_none()) {
                 continue;
             }
-            let keys = |part: &[(&Arc<str>, &Node)]| -> HashSet<String> {
-                part.iter().filter_map(|(_, node)| node.public_key.clone()).collect()
+            let keys = |partition: &[(&Arc<str>, &Node)]| -> HashSet<String> {
+                partition
+                    .iter()
+                    .filter_map(|(_, node)| node.public_key.clone())
+                    .collect()
             };
-            let mut known = keys(&part);
+            let mut known = keys(&partition);
             known.extend(
-                part.iter()
+                partition
+                    .iter()
                     .filter_map(|(_, node)| self.reached.get(&node.key))
                     .flatten()
                     .cloned(),
             );
-            known.extend(part.iter().flat_map(|(_, node)| &node.neighbours).cloned());
-            for (_, node) in &part {
+            known.extend(partition.iter().flat_map(|(_, node)| &node.neighbours).cloned());
+            for (_, node) in &partition {
                 self.reached.insert(Arc::clone(&node.key), known.clone());
             }
+
             loop {
-                let present = keys(&part);
+                let present = keys(&partition);
                 let absent: HashSet<&str> = known.difference(&present).map(String::as_str).collect();
-                let lacks = |node: &Node| node.trust.as_ref().is_some_and(|set| !set.is_met_without(&absent));
-                let Some(place) = part.iter().position(|(_, node)| lacks(node)) else {
+                let lacks_quorum =
+                    |node: &Node| node.quorum_set.as_ref().is_some_and(|set| !set.is_met_without(&absent));
+                let Some(index) = partition.iter().position(|(_, node)| lacks_quorum(node)) else {
                     break;
                 };
-                without.insert(Arc::clone(part.remove(place).0));
+                without.insert(Arc::clone(partition.remove(index).0));
             }
             ledgers::close(
-                &part
+                &partition
                     .iter()
                     .map(|(_, node)| node.directory.as_path())
                     .collect::<Vec<_>>(),
@@ -195,7 +211,7 @@ impl State {
         without
     }
 
-    fn note(&mut self, pod: &Pod, directory: &Path) {
+    fn record(&mut self, pod: &Pod, directory: &Path) {
         let (Some(uid), Some(status)) = (pod.uid(), pod.status.as_ref()) else {
             return;
         };
@@ -213,9 +229,10 @@ impl State {
         }
     }
 
-    /// A pod that does not serve yet, from its rendered config.
+    /// Builds the node of a pod that does not serve yet, from its rendered config.
     fn node(&self, pod: &Pod, directory: &Path) -> Option<Node> {
-        let (config, key) = (config(directory)?, key_of(pod));
+        let config = config(directory)?;
+        let key = pod_key(pod);
         let port = config
             .get("PEER_PORT")
             .and_then(toml::Value::as_integer)
@@ -229,83 +246,97 @@ impl State {
             .filter_map(|peer| Some(peer.as_str()?.replace(".:", ":").into()))
             .collect();
         dials.extend(self.databases.get(&key).into_iter().flat_map(HashMap::values).cloned());
+
         let (namespace, name) = &*key;
         let headless = name.strip_suffix("-0").unwrap_or(name);
         let host = format!("{name}.{headless}-headless.{namespace}.svc.cluster.local:{port}");
         let ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
         let passphrase = config.get("NETWORK_PASSPHRASE").and_then(toml::Value::as_str);
-        let list = pod.labels().get(LIST).cloned().unwrap_or_default();
+        let list = pod.labels().get(PEER_LIST_LABEL).cloned().unwrap_or_default();
         Some(Node {
-            group: (namespace.clone(), list, passphrase.unwrap_or_default().to_owned()),
+            group: Group {
+                namespace: namespace.clone(),
+                peer_list: list,
+                passphrase: passphrase.unwrap_or_default().to_owned(),
+            },
             addresses: [format!("{}:{port}", ip.unwrap_or_default()).into(), host.into()],
             dials,
-            dials_members: pod.annotations().contains_key(DIALS)
-                && pod.annotations().get(EARLIER).is_none_or(|value| value != "false"),
+            dials_members: pod.annotations().contains_key(DIALS_PEERS)
+                && pod
+                    .annotations()
+                    .get(DIALS_PEERS_OVERRIDE)
+                    .is_none_or(|value| value != "false"),
             serves: false,
-            met: Vec::new(),
-            part: 0,
+            connections: Vec::new(),
+            partition: 0,
             directory: directory.to_owned(),
             public_key: config
                 .get("NODE_SEED")
                 .and_then(|seed| keypair::public_key(seed.as_str()?)),
-            trust: status::of(pod, AWAITS).and_then(|_| trust(&config)),
+            quorum_set: status::find(pod, AWAIT_LEDGER).and_then(|_| quorum_set(&config)),
             neighbours: neighbours::read(directory),
             alone_since: None,
             key,
         })
     }
 
-    /// A pod begins to serve: it meets all that it dials and all that dial it.
+    /// Marks a pod as serving, and connects it to all pods that it dials or that dial it.
     fn connect(&mut self, uid: &str) {
         let Some((uid, mut node)) = self.nodes.remove_entry(uid) else {
             return;
         };
-        self.parts += 1;
-        node.part = self.parts;
+        self.last_partition += 1;
+        node.partition = self.last_partition;
         node.serves = true;
+
         let mut joined = BTreeSet::new();
         for (other_uid, other) in self.nodes.iter_mut().filter(|(_, other)| other.serves) {
-            if node.group.2 == other.group.2 && (node.dials(other) || other.dials(&node)) {
-                node.met.push(Arc::clone(other_uid));
-                other.met.push(Arc::clone(&uid));
-                joined.insert(other.part);
-                for (one, other) in [(&node, &*other), (other, &node)] {
-                    let database = self.databases.entry(Arc::clone(&one.key)).or_default();
+            if node.group.passphrase == other.group.passphrase && (node.dials(other) || other.dials(&node)) {
+                node.connections.push(Arc::clone(other_uid));
+                other.connections.push(Arc::clone(&uid));
+                joined.insert(other.partition);
+                for (owner, other) in [(&node, &*other), (other, &node)] {
+                    let database = self.databases.entry(Arc::clone(&owner.key)).or_default();
                     database.insert(Arc::clone(&other.key), Arc::clone(&other.addresses[0]));
                 }
             }
         }
-        for other in self.nodes.values_mut().filter(|other| joined.contains(&other.part)) {
-            other.part = node.part;
+        for other in self
+            .nodes
+            .values_mut()
+            .filter(|other| joined.contains(&other.partition))
+        {
+            other.partition = node.partition;
         }
         self.nodes.insert(uid, node);
         self.has_changed = true;
     }
 
-    /// A pod serves no more: who reached others over it may not reach them now.
+    /// Marks a pod as not serving. Pods that reached each other only through it end up in separate partitions.
     fn disconnect(&mut self, uid: &str) {
         let Some(node) = self.nodes.get_mut(uid).filter(|node| node.serves) else {
             return;
         };
         node.serves = false;
-        node.part = 0;
-        let mut left = std::mem::take(&mut node.met);
+        node.partition = 0;
+        let mut left = std::mem::take(&mut node.connections);
         for other in &left {
             if let Some(other) = self.nodes.get_mut(other) {
-                other.met.retain(|met| **met != *uid);
+                other.connections.retain(|peer| **peer != *uid);
             }
         }
-        let mut numbered = BTreeSet::new();
+
+        let mut visited = BTreeSet::new();
         while let Some(first) = left.pop() {
-            if numbered.contains(&first) {
+            if visited.contains(&first) {
                 continue;
             }
-            self.parts += 1;
+            self.last_partition += 1;
             let mut reached = vec![first];
             while let Some(next) = reached.pop() {
-                if let Some(node) = self.nodes.get_mut(&next).filter(|_| numbered.insert(Arc::clone(&next))) {
-                    node.part = self.parts;
-                    reached.extend(node.met.iter().cloned());
+                if let Some(node) = self.nodes.get_mut(&next).filter(|_| visited.insert(Arc::clone(&next))) {
+                    node.partition = self.last_partition;
+                    reached.extend(node.connections.iter().cloned());
                 }
             }
         }
@@ -313,7 +344,7 @@ impl State {
     }
 
     /// The pods that reach most of their group for the first time.
-    fn newly_connected(&mut self) -> Vec<(Arc<str>, Key)> {
+    fn newly_connected(&mut self) -> Vec<(Arc<str>, PodKey)> {
         if !std::mem::take(&mut self.has_changed) {
             return Vec::new();
         }
@@ -322,16 +353,18 @@ impl State {
             let is_alone = without_quorum.contains(uid) && self.connected.contains(uid);
             node.alone_since = is_alone.then(|| node.alone_since.unwrap_or_else(Instant::now));
         }
-        let (mut all, mut reached) = (HashMap::new(), HashMap::new());
+
+        let mut all = HashMap::new();
+        let mut reached = HashMap::new();
         for node in self.nodes.values() {
             *all.entry(&node.group).or_insert(0) += 1;
-            *reached.entry((&node.group, node.part)).or_insert(0) += i32::from(node.serves);
+            *reached.entry((&node.group, node.partition)).or_insert(0) += i32::from(node.serves);
         }
-        let is_connected = |node: &Node| node.serves && 2 * reached[&(&node.group, node.part)] > all[&node.group];
+        let is_connected = |node: &Node| node.serves && 2 * reached[&(&node.group, node.partition)] > all[&node.group];
         let new = self.nodes.iter().filter(|(uid, node)| {
             !self.connected.contains(*uid) && !without_quorum.contains(*uid) && is_connected(node)
         });
-        let new: Vec<(Arc<str>, Key)> = new
+        let new: Vec<(Arc<str>, PodKey)> = new
             .map(|(uid, node)| (Arc::clone(uid), Arc::clone(&node.key)))
             .collect();
         self.connected.extend(new.iter().map(|(uid, _)| Arc::clone(uid)));
@@ -339,8 +372,8 @@ impl State {
     }
 }
 
-fn key_of(pod: &Pod) -> Key {
-    Key::new((pod.namespace().unwrap_or_default(), pod.name_any()))
+fn pod_key(pod: &Pod) -> PodKey {
+    PodKey::new((pod.namespace().unwrap_or_default(), pod.name_any()))
 }
 
 fn config(directory: &Path) -> Option<toml::Table> {
@@ -348,15 +381,15 @@ fn config(directory: &Path) -> Option<toml::Table> {
     config.unwrap_or_default().parse().ok()
 }
 
-fn trust(config: &toml::Table) -> Option<QuorumSet> {
-    Some(QuorumSet::of(config.get("QUORUM_SET")?.as_table()?))
+fn quorum_set(config: &toml::Table) -> Option<QuorumSet> {
+    Some(QuorumSet::from_toml(config.get("QUORUM_SET")?.as_table()?))
 }
 
 /// Writes the condition, and takes Ready back with it; retries until that works or the pod is replaced or deleted.
 async fn publish(api: Api<Pod>, name: String, uid: Arc<str>, votes: bool) {
     let (kinds, status): (&[&str], _) = match votes {
-        true => (&[CONDITION], "True"),
-        false => (&[CONDITION, "Ready", "ContainersReady"], "False"),
+        true => (&[CONNECTED_CONDITION], "True"),
+        false => (&[CONNECTED_CONDITION, "Ready", "ContainersReady"], "False"),
     };
     let condition = |kind: &&str| json!({ "type": kind, "status": status, "lastTransitionTime": now() });
     let conditions: Vec<_> = kinds.iter().map(condition).collect();
@@ -370,7 +403,7 @@ async fn publish(api: Api<Pod>, name: String, uid: Arc<str>, votes: bool) {
             Err(kube::Error::Api(status)) if status.code == 404 || status.code == 409 => return,
             Err(error) => tracing::debug!(pod = name, %error, "publishing again that it is connected"),
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -378,70 +411,83 @@ async fn publish(api: Api<Pod>, name: String, uid: Arc<str>, votes: bool) {
 mod tests {
     use super::*;
 
-    /// A validator that dials the ones with these names.
+    /// A validator that dials the validators named in `dials`. Its name is also its address and its public key.
     fn node(name: &str, dials: &[&str]) -> Node {
         Node {
-            key: Key::new(("ns".to_owned(), name.to_owned())),
-            group: Default::default(),
+            key: PodKey::new(("ns".to_owned(), name.to_owned())),
+            group: Group::default(),
             addresses: [name.into(), format!("{name}.example.org").into()],
             dials: dials.iter().map(|name| Arc::from(*name)).collect(),
             dials_members: false,
             serves: false,
-            met: Vec::new(),
-            part: 0,
+            connections: Vec::new(),
+            partition: 0,
             directory: PathBuf::new(),
             public_key: Some(name.to_owned()),
-            trust: None,
+            quorum_set: None,
             neighbours: HashSet::new(),
             alone_since: None,
         }
     }
 
-    fn new(state: &mut State) -> Vec<String> {
+    fn newly_connected(state: &mut State) -> Vec<String> {
         let new = state.newly_connected();
         new.iter().map(|(uid, _)| uid.to_string()).collect()
     }
 
     #[test]
-    fn the_first_pod_waits_for_the_neighbours_that_its_quorum_needs() {
-        for (neighbours, needed) in [("a", 1), ("a b", 1), ("a b c", 2), ("a b c d", 3)] {
+    fn first_pods_wait_until_the_local_validators_that_their_quorum_needs_serve() {
+        // The quorum set needs three of `a` to `d`. A validator that is no neighbour votes outside the cluster.
+        for (case, neighbours, needed_pods) in [
+            ("three vote outside", "a", 1),
+            ("two vote outside", "a b", 1),
+            ("one votes outside", "a b c", 2),
+            ("none votes outside", "a b c d", 3),
+        ] {
             let mut state = State::default();
-            let ready = ["a", "b", "c"].map(|name| {
-                let set = QuorumSet::of(&r#"VALIDATORS=["a", "b", "c", "d"]"#.parse().unwrap());
-                let mut own = node(name, &["a"]);
+
+            let connected_per_start = ["a", "b", "c"].map(|name| {
+                let set = QuorumSet::from_toml(&r#"VALIDATORS=["a", "b", "c", "d"]"#.parse().unwrap());
+                let mut validator = node(name, &["a"]);
                 // The pod of an early release compares no ledgers, and its vote counts too.
-                own.trust = (name != "b" || needed == 3).then_some(set);
-                own.neighbours = neighbours.split(' ').map(str::to_owned).collect();
-                state.nodes.insert(name.into(), own);
+                validator.quorum_set = (name != "b" || needed_pods == 3).then_some(set);
+                validator.neighbours = neighbours.split(' ').map(str::to_owned).collect();
+                state.nodes.insert(name.into(), validator);
                 state.connect(name);
-                new(&mut state).len()
+                newly_connected(&mut state).len()
             });
-            assert!(ready[..needed - 1].iter().all(|count| *count == 0), "{neighbours}");
-            assert_eq!(ready[needed - 1], needed, "{neighbours}");
+
+            let too_early = &connected_per_start[..needed_pods - 1];
+            assert!(too_early.iter().all(|count| *count == 0), "{case}");
+            assert_eq!(connected_per_start[needed_pods - 1], needed_pods, "{case}");
         }
     }
 
     #[test]
-    fn a_validator_is_connected_once_it_reaches_most_others() {
+    fn validator_is_connected_once_it_reaches_a_majority_of_its_group() {
         let mut state = State::default();
         for (name, dials) in [("a", &["b"][..]), ("b", &[]), ("c", &["b"]), ("d", &[]), ("e", &["d"])] {
             state.nodes.insert(name.into(), node(name, dials));
         }
+
         state.connect("a");
         state.connect("c");
-        assert_eq!(new(&mut state), [""; 0], "nobody reaches another one");
+        assert_eq!(newly_connected(&mut state), [""; 0], "a and c dial only b");
+
         state.connect("b");
-        assert_eq!(new(&mut state), ["a", "b", "c"], "over the second");
+        assert_eq!(newly_connected(&mut state), ["a", "b", "c"], "b links a and c");
+
         state.connect("d");
         state.connect("e");
-        assert_eq!(new(&mut state), [""; 0], "two of five reach each other");
+        assert_eq!(newly_connected(&mut state), [""; 0], "d and e are two of five");
         assert_eq!(state.databases[&state.nodes["b"].key].len(), 2);
 
         state.disconnect("b");
         state.nodes.remove("b");
         state.nodes.remove("a");
-        let parts = ["c", "d", "e"].map(|name| state.nodes[name].part);
-        assert!(parts[0] != parts[1] && parts[1] == parts[2], "{parts:?}");
-        assert_eq!(new(&mut state), ["d", "e"], "two of three that are left");
+        let partition = |name: &str| state.nodes[name].partition;
+        assert_ne!(partition("c"), partition("d"));
+        assert_eq!(partition("d"), partition("e"));
+        assert_eq!(newly_connected(&mut state), ["d", "e"], "d and e are two of three");
     }
 }

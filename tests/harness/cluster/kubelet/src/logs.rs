@@ -18,12 +18,12 @@ use futures::stream;
 use serde::Deserialize;
 
 /// How often a followed log is read.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The supported query parameters; kubectl's other options have no effect.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Wanted {
+struct LogOptions {
     #[serde(default)]
     follow: bool,
     tail_lines: Option<usize>,
@@ -50,9 +50,12 @@ pub(crate) async fn serve(root: PathBuf, port: u16) -> anyhow::Result<()> {
 async fn log(
     State(root): State<PathBuf>,
     UrlPath((namespace, pod, container)): UrlPath<(String, String, String)>,
-    Query(wanted): Query<Wanted>,
+    Query(options): Query<LogOptions>,
 ) -> Response {
-    if ![&namespace, &pod, &container].into_iter().all(|name| is_name(name)) {
+    if ![&namespace, &pod, &container]
+        .into_iter()
+        .all(|name| is_plain_name(name))
+    {
         return StatusCode::BAD_REQUEST.into_response();
     }
     // The directory of the current pod; the next pod of this name has another one.
@@ -61,61 +64,65 @@ async fn log(
     };
     let file = directory.join(format!("{container}.log"));
     let content = std::fs::read(&file).unwrap_or_default();
-    let begin = wanted.tail_lines.map_or(0, |lines| start_of_last(&content, lines));
-    if !wanted.follow {
+    let begin = options
+        .tail_lines
+        .map_or(0, |lines| start_of_last_lines(&content, lines));
+    if !options.follow {
         return content[begin..].to_vec().into_response();
     }
     let more = stream::unfold((file, begin), |(file, position)| async move {
         loop {
-            if let Some(news) = read_from(&file, position) {
-                let position = position + news.len();
-                return Some((Ok::<_, std::io::Error>(Bytes::from(news)), (file, position)));
+            if let Some(new_bytes) = read_from(&file, position) {
+                let position = position + new_bytes.len();
+                return Some((Ok::<_, std::io::Error>(Bytes::from(new_bytes)), (file, position)));
             }
             // The log ends with its pod.
             if !file.parent().is_some_and(Path::exists) {
                 return None;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
     Body::from_stream(more).into_response()
 }
 
-fn is_name(text: &str) -> bool {
-    let plain = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
-    !text.is_empty() && text.chars().all(plain)
+fn is_plain_name(text: &str) -> bool {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
+    !text.is_empty() && text.chars().all(is_allowed)
 }
 
 /// The position at which the last `lines` lines begin.
-fn start_of_last(content: &[u8], lines: usize) -> usize {
+fn start_of_last_lines(content: &[u8], lines: usize) -> usize {
     let ends = content.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n');
     // The last newline ends the last line.
-    ends.map(|(place, _)| place + 1).nth(lines).unwrap_or(0)
+    ends.map(|(index, _)| index + 1).nth(lines).unwrap_or(0)
 }
 
 fn read_from(file: &Path, position: usize) -> Option<Vec<u8>> {
     let content = std::fs::read(file).ok()?;
-    let news = content.get(position..)?;
-    (!news.is_empty()).then(|| news.to_vec())
+    let new_bytes = content.get(position..)?;
+    (!new_bytes.is_empty()).then(|| new_bytes.to_vec())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{is_name, start_of_last};
+    use super::{is_plain_name, start_of_last_lines};
 
     #[test]
-    fn start_of_last_finds_the_last_lines() {
-        for (lines, rest) in [(0, ""), (1, "c\n"), (2, "b\nc\n"), (3, "a\nb\nc\n"), (9, "a\nb\nc\n")] {
-            let content = "a\nb\nc\n";
-            assert_eq!(&content[start_of_last(content.as_bytes(), lines)..], rest, "{lines}");
+    fn start_of_last_lines_selects_at_most_the_requested_lines() {
+        let content = "a\nb\nc\n";
+
+        for (lines, expected) in [(0, ""), (1, "c\n"), (2, "b\nc\n"), (3, "a\nb\nc\n"), (9, "a\nb\nc\n")] {
+            let start = start_of_last_lines(content.as_bytes(), lines);
+            assert_eq!(&content[start..], expected, "last {lines} lines");
         }
     }
 
     #[test]
-    fn a_name_cannot_leave_the_directory() {
-        assert!(is_name("stellar-operator-0"));
+    fn is_plain_name_rejects_empty_names_dots_and_slashes() {
+        assert!(is_plain_name("stellar-operator-0"));
         for name in ["", "..", "a/b", "a.b"] {
-            assert!(!is_name(name), "{name}");
+            assert!(!is_plain_name(name), "{name:?}");
         }
     }
 }

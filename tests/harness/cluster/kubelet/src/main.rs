@@ -66,10 +66,10 @@ struct Arguments {
     #[arg(long)]
     operator_binary: PathBuf,
     /// The program that plays the entry point of one image, as `IMAGE=PATH`; can be repeated.
-    #[arg(long = "program", value_parser = program)]
+    #[arg(long = "program", value_parser = parse_program)]
     programs: Vec<(String, PathBuf)>,
     /// Read ConfigMaps as they were that many seconds ago.
-    #[arg(long, default_value = "0", value_parser = seconds)]
+    #[arg(long, default_value = "0", value_parser = parse_seconds)]
     read_late: Duration,
     /// Port of loopback at which `kubectl logs` finds the logs.
     #[arg(long)]
@@ -78,7 +78,7 @@ struct Arguments {
 
 impl Arguments {
     /// The program that replaces the entry point of a container's image.
-    fn program_of(&self, container: &Container) -> &Path {
+    fn program_for(&self, container: &Container) -> &Path {
         let named = self
             .programs
             .iter()
@@ -87,12 +87,12 @@ impl Arguments {
     }
 }
 
-fn program(text: &str) -> Result<(String, PathBuf), String> {
+fn parse_program(text: &str) -> Result<(String, PathBuf), String> {
     let (image, path) = text.split_once('=').ok_or("write IMAGE=PATH")?;
     Ok((image.to_owned(), PathBuf::from(path)))
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+fn parse_seconds(text: &str) -> Result<Duration, String> {
     let number: f64 = text
         .trim_end_matches('s')
         .parse()
@@ -139,7 +139,8 @@ async fn serve(mut arguments: Arguments) -> anyhow::Result<()> {
     std::fs::create_dir_all(&arguments.root)?;
     arguments.root = arguments.root.canonicalize()?;
     let client = Client::try_default().await?;
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let history = sources::History::default();
     tokio::select! {
         () = sources::watch(client.clone(), history.clone()) => {}

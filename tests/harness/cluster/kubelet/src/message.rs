@@ -8,7 +8,7 @@ const PER_CONTAINER: usize = 4096;
 const PER_POD: usize = 12 * 1024;
 
 /// The termination message for a file with this content in a pod with this many containers.
-pub(crate) fn cut(content: &[u8], containers: usize) -> String {
+pub(crate) fn truncate(content: &[u8], containers: usize) -> String {
     let tail = &content[content.len().saturating_sub(PER_CONTAINER)..];
     let share = PER_POD / containers.max(1);
     String::from_utf8_lossy(&tail[..tail.len().min(share)]).into_owned()
@@ -16,21 +16,28 @@ pub(crate) fn cut(content: &[u8], containers: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::cut;
+    use super::truncate;
 
     #[test]
-    fn long_messages_lose_their_head_then_their_tail() {
-        let content: Vec<u8> = (0..5000).map(|index| if index < 1000 { b'a' } else { b'b' }).collect();
-        assert_eq!(cut(b"short", 5), "short");
-        assert_eq!(cut(&content, 1), format!("{}{}", "a".repeat(96), "b".repeat(4000)));
-        assert_eq!(cut(&content, 4).len(), 3072);
-        assert_eq!(cut(&content, 4), format!("{}{}", "a".repeat(96), "b".repeat(2976)));
-        assert_eq!(cut(b"", 0), "");
+    fn truncate_keeps_the_last_4096_bytes_then_the_first_bytes_of_those() {
+        let text = |a_count, b_count| "a".repeat(a_count) + &"b".repeat(b_count);
+        let long = text(1000, 4000);
+
+        for (case, content, containers, expected) in [
+            ("short message", "short", 5, "short".to_owned()),
+            ("container limit drops the start", long.as_str(), 1, text(96, 4000)),
+            ("pod limit drops the end", long.as_str(), 4, text(96, 3072 - 96)),
+            ("no containers", "", 0, String::new()),
+        ] {
+            assert_eq!(truncate(content.as_bytes(), containers), expected, "{case}");
+        }
     }
 
     #[test]
-    fn a_character_cut_in_two_is_replaced() {
+    fn truncate_replaces_a_character_that_it_cuts_in_two() {
         let content = "é".repeat(2000);
-        assert_eq!(cut(content.as_bytes(), 4096), "é\u{fffd}");
+
+        // Each of 4,096 containers gets three bytes.
+        assert_eq!(truncate(content.as_bytes(), 4096), "é\u{fffd}");
     }
 }

@@ -8,34 +8,35 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client, ResourceExt as _};
 
-use crate::links::{LARGEST, RENDERS};
+use crate::links::{MAX_NETWORK_SIZE, RENDER_CONFIG};
 use crate::{keypair, status};
 
 const FILE: &str = "neighbours";
 
-/// Leaves the keys of a pod's group in its directory.
-pub(crate) async fn note(client: &Client, pod: &Pod, directory: &Path) -> anyhow::Result<()> {
+/// Writes the public keys of a pod's group to a file in its directory.
+pub(crate) async fn record(client: &Client, pod: &Pod, directory: &Path) -> anyhow::Result<()> {
     let namespace = &pod.namespace().unwrap_or_default();
     let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("stellar.org", "v1alpha1", "StellarNode"));
     let nodes = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &kind);
-    let nodes = status::in_time(nodes.list(&ListParams::default().limit(u32::try_from(LARGEST)? + 1))).await?;
-    if nodes.items.len() > LARGEST {
+    let nodes =
+        status::with_timeout(nodes.list(&ListParams::default().limit(u32::try_from(MAX_NETWORK_SIZE)? + 1))).await?;
+    if nodes.items.len() > MAX_NETWORK_SIZE {
         return Ok(());
     }
     let secrets = Api::<Secret>::namespaced(client.clone(), namespace);
-    let secrets = status::in_time(secrets.list(&ListParams::default())).await?;
+    let secrets = status::with_timeout(secrets.list(&ListParams::default())).await?;
     let sets = Api::<StatefulSet>::namespaced(client.clone(), namespace);
-    let sets = status::in_time(sets.list(&ListParams::default())).await?;
-    let own = nodes.iter().find(|node| node.name_any() + "-0" == pod.name_any());
+    let sets = status::with_timeout(sets.list(&ListParams::default())).await?;
+    let pod_owner = nodes.iter().find(|node| node.name_any() + "-0" == pod.name_any());
     let keys: Vec<String> = nodes
         .iter()
-        .filter(|node| own.is_some_and(|own| group(own) == group(node)))
+        .filter(|node| pod_owner.is_some_and(|pod_owner| group(pod_owner) == group(node)))
         .filter(|node| {
             sets.iter()
                 .find(|set| set.name_any() == node.name_any())
                 .is_none_or(is_simulated)
         })
-        .filter_map(|node| key_of(node, &secrets.items))
+        .filter_map(|node| public_key(node, &secrets.items))
         .collect();
     Ok(std::fs::write(directory.join(FILE), keys.join("\n"))?)
 }
@@ -50,18 +51,20 @@ fn group(node: &DynamicObject) -> [&serde_json::Value; 2] {
 fn is_simulated(set: &StatefulSet) -> bool {
     let pod = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     let containers = pod.and_then(|pod| pod.init_containers.as_ref());
-    containers.is_some_and(|all| all.iter().any(|one| one.name == RENDERS))
+    containers.is_some_and(|all| all.iter().any(|container| container.name == RENDER_CONFIG))
 }
 
-/// The keys that [`note`] left.
+/// The keys that [`record`] wrote.
 pub(crate) fn read(pod: &Path) -> HashSet<String> {
     let keys = std::fs::read_to_string(pod.join(FILE)).unwrap_or_default();
     keys.lines().map(str::to_owned).collect()
 }
 
-fn key_of(node: &DynamicObject, secrets: &[Secret]) -> Option<String> {
+fn public_key(node: &DynamicObject, secrets: &[Secret]) -> Option<String> {
     let config = &node.data["spec"]["validatorConfig"];
-    let secret = secrets.iter().find(|one| config["seedSecretRef"] == one.name_any())?;
+    let secret = secrets
+        .iter()
+        .find(|secret| config["seedSecretRef"] == secret.name_any())?;
     let entry = config["seedSecretKey"].as_str().unwrap_or("STELLAR_CORE_SEED");
     let seed = secret.data.as_ref()?.get(entry)?;
     keypair::public_key(str::from_utf8(&seed.0).ok()?.trim())

@@ -12,8 +12,8 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::task::JoinHandle;
 
 use crate::address::Addresses;
-use crate::links::{AWAITS, Links};
-use crate::run::{self, Unready};
+use crate::links::{AWAIT_LEDGER, Links};
+use crate::run::{self, StartError};
 use crate::served;
 use crate::sidecars::Sidecars;
 use crate::sources::{History, Sources};
@@ -25,9 +25,10 @@ use crate::{Arguments, ledgers, neighbours, now, volumes};
 const READ_LATE: &str = "test.stellar.org/read-late";
 /// The last checkpoint in the external archive of a pod.
 const CHECKPOINT: &str = "test.stellar.org/checkpoint";
-const RETRY: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The back-off of a container. A kubelet's is 10 s to 5 min, which is too long for tests.
-const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
+const MIN_BACK_OFF: Duration = Duration::from_millis(500);
+const MAX_BACK_OFF: Duration = Duration::from_secs(8);
 
 /// Runs the init containers of all pods until the process ends.
 pub(crate) async fn watch(client: Client, arguments: Arguments, history: History) {
@@ -42,18 +43,18 @@ pub(crate) async fn watch(client: Client, arguments: Arguments, history: History
     while let Some(event) = events.next().await {
         match event {
             Ok(watcher::Event::Apply(pod)) => {
-                links.see(&client, &pod, &directory(&arguments.root, &pod));
-                addresses.see(&client, &pod);
-                sidecars.see(&client, &arguments, &pod, directory(&arguments.root, &pod));
-                terminated.see(&client, &pod, runs(&running, &pod));
+                links.handle_change(&client, &pod, &directory(&arguments.root, &pod));
+                addresses.handle_change(&client, &pod);
+                sidecars.handle_change(&client, &arguments, &pod, directory(&arguments.root, &pod));
+                terminated.handle_change(&client, &pod, has_process(&running, &pod));
                 start(&client, &arguments, &history, &mut running, pod);
             }
             Ok(watcher::Event::InitApply(pod)) => {
                 listed.extend(pod.uid());
-                links.see(&client, &pod, &directory(&arguments.root, &pod));
-                addresses.see(&client, &pod);
-                sidecars.see(&client, &arguments, &pod, directory(&arguments.root, &pod));
-                terminated.see(&client, &pod, runs(&running, &pod));
+                links.handle_change(&client, &pod, &directory(&arguments.root, &pod));
+                addresses.handle_change(&client, &pod);
+                sidecars.handle_change(&client, &arguments, &pod, directory(&arguments.root, &pod));
+                terminated.handle_change(&client, &pod, has_process(&running, &pod));
                 start(&client, &arguments, &history, &mut running, pod);
             }
             Ok(watcher::Event::Delete(pod)) => {
@@ -68,11 +69,11 @@ pub(crate) async fn watch(client: Client, arguments: Arguments, history: History
             }
             Ok(watcher::Event::Init) => listed.clear(),
             Ok(watcher::Event::InitDone) => running.retain(|uid, task| {
-                let lives = listed.contains(uid);
-                if !lives {
+                let exists = listed.contains(uid);
+                if !exists {
                     task.abort();
                 }
-                lives
+                exists
             }),
             Err(error) => tracing::warn!(%error, "watching pods"),
         }
@@ -80,9 +81,9 @@ pub(crate) async fn watch(client: Client, arguments: Arguments, history: History
 }
 
 /// Whether a pod has a process that ends with it.
-fn runs(running: &HashMap<String, JoinHandle<()>>, pod: &Pod) -> bool {
+fn has_process(running: &HashMap<String, JoinHandle<()>>, pod: &Pod) -> bool {
     let task = pod.uid().and_then(|uid| running.get(&uid));
-    is_live(pod) && task.is_some_and(|task| !task.is_finished())
+    may_run_main_container(pod) && task.is_some_and(|task| !task.is_finished())
 }
 
 fn start(
@@ -95,7 +96,7 @@ fn start(
     let Some(uid) = pod.uid() else { return };
     if pod.metadata.deletion_timestamp.is_some() {
         // A served pod ends by itself.
-        if let Some(task) = running.get(&uid).filter(|_| !is_live(&pod)) {
+        if let Some(task) = running.get(&uid).filter(|_| !may_run_main_container(&pod)) {
             task.abort();
         }
         return;
@@ -103,25 +104,26 @@ fn start(
     if let Err(error) = volumes::refresh_fields(&pod, &directory(&arguments.root, &pod).join("volumes")) {
         tracing::warn!(pod = pod.name_any(), %error, "writing the downward API");
     }
+
     let has_address = pod.status.as_ref().is_some_and(|status| status.pod_ip.is_some());
-    let has_work = ordinary(&pod)
+    let has_work = init_containers_that_exit(&pod)
         .iter()
         .any(|container| !status::succeeded(&pod, &container.name));
     let has_work = has_work || served::is_served(&pod);
     if has_address && has_work && !running.contains_key(&uid) {
-        let life = live(client.clone(), arguments.clone(), history.clone(), pod);
-        running.insert(uid, tokio::spawn(Box::pin(life)));
+        let task = run_init_containers(client.clone(), arguments.clone(), history.clone(), pod);
+        running.insert(uid, tokio::spawn(Box::pin(task)));
     }
 }
 
 /// Whether the init containers of a served pod have ended, so that its own program may run.
-fn is_live(pod: &Pod) -> bool {
+fn may_run_main_container(pod: &Pod) -> bool {
     let ended = |container: &Container| status::succeeded(pod, &container.name);
-    served::is_served(pod) && ordinary(pod).iter().all(ended)
+    served::is_served(pod) && init_containers_that_exit(pod).iter().all(ended)
 }
 
-/// The init containers that end, without native sidecars.
-fn ordinary(pod: &Pod) -> Vec<Container> {
+/// Returns the init containers, except native sidecars.
+fn init_containers_that_exit(pod: &Pod) -> Vec<Container> {
     let containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
     containers
         .filter(|container| container.restart_policy.as_deref() != Some("Always"))
@@ -143,24 +145,26 @@ fn remove(directory: &Path) {
     }
 }
 
-async fn live(client: Client, arguments: Arguments, history: History, mut pod: Pod) {
+/// Runs a pod's init containers in order, and then its main container if the pod is served.
+async fn run_init_containers(client: Client, arguments: Arguments, history: History, mut pod: Pod) {
     let directory = directory(&arguments.root, &pod);
     if let Err(error) = prepare_directory(&directory) {
         tracing::error!(directory = %directory.display(), %error, "making a pod's directory");
         return;
     }
+
     let api = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
-    for container in ordinary(&pod) {
+    for container in init_containers_that_exit(&pod) {
         if status::succeeded(&pod, &container.name) {
             continue;
         }
         if container.name == "new-db"
-            && let Err(error) = ledgers::leave_findings(&directory, pod.annotations().get(CHECKPOINT))
+            && let Err(error) = ledgers::write_handover(&directory, pod.annotations().get(CHECKPOINT))
         {
             tracing::warn!(pod = pod.name_any(), %error, "reading the ledger");
         }
         let done = if run::is_real(&container) {
-            Box::pin(until_success(
+            Box::pin(run_until_success(
                 &client, &arguments, &history, &api, pod, &container, &directory,
             ))
             .await
@@ -176,11 +180,12 @@ async fn live(client: Client, arguments: Arguments, history: History, mut pod: P
         let Some(stored) = done else { return };
         pod = stored;
     }
-    if let Err(error) = ledgers::finish_order(&directory) {
-        tracing::warn!(pod = pod.name_any(), %error, "finishing the order");
+
+    if let Err(error) = ledgers::finish_start_permit(&directory) {
+        tracing::warn!(pod = pod.name_any(), %error, "finishing the start permit");
     }
     if served::is_served(&pod) {
-        served::live(client, arguments, history, pod, &directory).await;
+        served::run_pod(client, arguments, history, pod, &directory).await;
     }
 }
 
@@ -197,7 +202,7 @@ fn prepare_directory(directory: &Path) -> std::io::Result<()> {
 }
 
 /// Runs the container until it succeeds; returns the stored pod, `None` if it was deleted.
-async fn until_success(
+async fn run_until_success(
     client: &Client,
     arguments: &Arguments,
     history: &History,
@@ -207,56 +212,60 @@ async fn until_success(
     directory: &Path,
 ) -> Option<Pod> {
     let name = &container.name;
-    let mut restarts = status::of(&pod, name).map_or(0, |status| status.restart_count);
-    let mut back_off = BACK_OFF.0;
+    let mut restarts = status::find(&pod, name).map_or(0, |status| status.restart_count);
+    let mut back_off = MIN_BACK_OFF;
     let mut failed_mounts = 0;
     loop {
         let late = pod
             .annotations()
             .get(READ_LATE)
-            .and_then(|text| crate::seconds(text).ok());
+            .and_then(|text| crate::parse_seconds(text).ok());
         let sources = Sources::read(client, &pod, history, late.unwrap_or(arguments.read_late));
-        let sources = match status::in_time(sources).await {
+        let sources = match status::with_timeout(sources).await {
             Ok(sources) => sources,
             Err(error) => {
                 tracing::warn!(pod = pod.name_any(), %error, "reading what the pod refers to");
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
         };
-        let prepared = match run::prepare(&pod, container, &sources, directory, arguments.program_of(container)) {
+
+        let prepared = match run::prepare(&pod, container, &sources, directory, arguments.program_for(container)) {
             Ok(prepared) => prepared,
             Err(reason) => {
-                if let Unready::Mount(message) = &reason {
+                if let StartError::Mount(message) = &reason {
                     failed_mounts += 1;
                     status::publish_failed_mount(client, &pod, message, failed_mounts).await;
                 }
-                pod = wait(api, pod, name, restarts, reason).await?;
+                pod = report_and_wait(api, pod, name, restarts, reason).await?;
                 continue;
             }
         };
+
         // The operator reads the running state of no other container.
         if name == "await-quorum-set" {
             let running = serde_json::json!({ "running": { "startedAt": now() } });
             pod = status::publish(api, &pod, name, &running, restarts).await?;
         }
         let fall_back = container.termination_message_policy.as_deref() == Some("FallbackToLogsOnError");
-        let ended = run::run(&prepared, fall_back, containers(&pod)).await;
+        let ended = run::run(&prepared, fall_back, container_count(&pod)).await;
         tracing::info!(
             pod = pod.name_any(),
             container = name,
             exit_code = ended.exit_code,
             "ended"
         );
-        if name == AWAITS
-            && let Err(error) = neighbours::note(client, &pod, directory).await
+        if name == AWAIT_LEDGER
+            && let Err(error) = neighbours::record(client, &pod, directory).await
         {
             tracing::warn!(pod = pod.name_any(), %error, "reading the keys of its neighbours");
         }
+
         pod = status::publish(api, &pod, name, &ended.state(), restarts).await?;
         if ended.exit_code == 0 {
             return Some(pod);
         }
+
         restarts += 1;
         // A kubelet does not back off after the first failure. Only this container of format 3 depends on that.
         if restarts == 1 && name == "await-ledger" {
@@ -264,23 +273,23 @@ async fn until_success(
             pod = status::publish(api, &pod, name, &running, restarts).await?;
             continue;
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
         let waiting = status::waiting("CrashLoopBackOff", "back-off restarting failed container");
         pod = status::publish(api, &pod, name, &waiting, restarts).await?;
         tokio::time::sleep(back_off).await;
-        back_off = (back_off * 2).min(BACK_OFF.1);
+        back_off = (back_off * 2).min(MAX_BACK_OFF);
     }
 }
 
 /// Publishes once why the container cannot start, and waits before the next attempt.
-async fn wait(api: &Api<Pod>, pod: Pod, container: &str, restarts: i32, reason: Unready) -> Option<Pod> {
+async fn report_and_wait(api: &Api<Pod>, pod: Pod, container: &str, restarts: i32, reason: StartError) -> Option<Pod> {
     let pod = match reason {
-        Unready::Mount(message) => {
+        StartError::Mount(message) => {
             tracing::info!(pod = pod.name_any(), message, "FailedMount");
             pod
         }
-        Unready::Config(message) => {
-            let stored = status::of(&pod, container).and_then(|status| status.state.as_ref()?.waiting.as_ref());
+        StartError::Config(message) => {
+            let stored = status::find(&pod, container).and_then(|status| status.state.as_ref()?.waiting.as_ref());
             if stored.and_then(|waiting| waiting.message.as_deref()) == Some(message.as_str()) {
                 pod
             } else {
@@ -289,11 +298,11 @@ async fn wait(api: &Api<Pod>, pod: Pod, container: &str, restarts: i32, reason: 
             }
         }
     };
-    tokio::time::sleep(RETRY).await;
+    tokio::time::sleep(RETRY_DELAY).await;
     Some(pod)
 }
 
-fn containers(pod: &Pod) -> usize {
+fn container_count(pod: &Pod) -> usize {
     pod.spec.as_ref().map_or(1, |spec| {
         spec.containers.len()
             + spec.init_containers.as_ref().map_or(0, Vec::len)

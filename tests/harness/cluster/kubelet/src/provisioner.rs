@@ -10,7 +10,7 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
-use crate::status::in_time;
+use crate::status::with_timeout;
 
 const PROVISIONER: &str = "test.stellar.org/kubelet";
 const CLASS: &str = "standard";
@@ -25,7 +25,7 @@ pub(crate) async fn claims(client: Client) {
     );
     while let Some(event) = events.next().await {
         match event {
-            Ok(claim) => until_done("a claim", || Box::pin(serve(&client, &claim))).await,
+            Ok(claim) => retry("a claim", || Box::pin(provision_or_grow(&client, &claim))).await,
             Err(error) => tracing::warn!(%error, "watching claims"),
         }
     }
@@ -47,14 +47,18 @@ pub(crate) async fn volumes(client: Client) {
                     .spec
                     .as_ref()
                     .and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
-                let ours = volume
+                let is_provisioned_here = volume
                     .annotations()
                     .get("pv.kubernetes.io/provisioned-by")
                     .is_some_and(|by| by == PROVISIONER);
-                if ours && phase == Some("Released") && policy == Some("Delete") {
+                if is_provisioned_here && phase == Some("Released") && policy == Some("Delete") {
                     let name = volume.name_any();
-                    until_done("a released volume", || {
-                        Box::pin(async { in_time(api.delete(&name, &DeleteParams::default())).await.map(drop) })
+                    retry("a released volume", || {
+                        Box::pin(async {
+                            with_timeout(api.delete(&name, &DeleteParams::default()))
+                                .await
+                                .map(drop)
+                        })
                     })
                     .await;
                 }
@@ -64,8 +68,8 @@ pub(crate) async fn volumes(client: Client) {
     }
 }
 
-/// Retries some times. After a conflict, a duplicate or a missing object nothing is left to do.
-async fn until_done<'a, F>(what: &str, mut attempt: F)
+/// Tries up to ten times. After a conflict, a duplicate or a missing object nothing is left to do.
+async fn retry<'a, F>(what: &str, mut attempt: F)
 where
     F: FnMut() -> futures::future::BoxFuture<'a, anyhow::Result<()>>,
 {
@@ -81,7 +85,7 @@ where
     }
 }
 
-async fn serve(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::Result<()> {
+async fn provision_or_grow(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::Result<()> {
     let Some(spec) = &claim.spec else { return Ok(()) };
     // A test may make a class of its own, whose name begins the same.
     let class = spec
@@ -91,21 +95,23 @@ async fn serve(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::Result
     if claim.metadata.deletion_timestamp.is_some() || class.is_none() {
         return Ok(());
     }
-    let wanted = spec
+
+    let requested = spec
         .resources
         .as_ref()
         .and_then(|resources| resources.requests.as_ref()?.get("storage"));
     let volumes = Api::<PersistentVolume>::all(client.clone());
     if let Some(volume) = &spec.volume_name {
         let status = claim.status.clone().unwrap_or_default();
-        let has = status.capacity.as_ref().and_then(|capacity| capacity.get("storage"));
-        if status.phase.as_deref() != Some("Bound") || has == wanted {
+        let capacity = status.capacity.as_ref().and_then(|capacity| capacity.get("storage"));
+        if status.phase.as_deref() != Some("Bound") || capacity == requested {
             return Ok(());
         }
-        let (parameters, larger) = (PatchParams::default(), json!({ "capacity": { "storage": wanted } }));
-        in_time(volumes.patch(volume, &parameters, &Patch::Merge(json!({ "spec": larger })))).await?;
+        let parameters = PatchParams::default();
+        let larger = json!({ "capacity": { "storage": requested } });
+        with_timeout(volumes.patch(volume, &parameters, &Patch::Merge(json!({ "spec": larger })))).await?;
         let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &claim.namespace().unwrap_or_default());
-        in_time(claims.patch_status(
+        with_timeout(claims.patch_status(
             &claim.name_any(),
             &parameters,
             &Patch::Merge(json!({ "status": larger })),
@@ -113,11 +119,12 @@ async fn serve(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::Result
         .await?;
         return Ok(());
     }
+
     let name = format!("pvc-{}", claim.uid().unwrap_or_default());
     let volume = serde_json::from_value(json!({
         "metadata": { "name": name, "annotations": { "pv.kubernetes.io/provisioned-by": PROVISIONER } },
         "spec": {
-            "capacity": { "storage": wanted },
+            "capacity": { "storage": requested },
             "accessModes": spec.access_modes,
             "volumeMode": spec.volume_mode,
             "storageClassName": class,
@@ -131,6 +138,6 @@ async fn serve(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::Result
             "csi": { "driver": "test.stellar.org", "volumeHandle": name },
         },
     }))?;
-    in_time(volumes.create(&PostParams::default(), &volume)).await?;
+    with_timeout(volumes.create(&PostParams::default(), &volume)).await?;
     Ok(())
 }

@@ -14,9 +14,9 @@ use crate::{env, message, now, volumes};
 const PROGRAM: &str = "stellar-operator";
 const DEFAULT_MESSAGE_PATH: &str = "/dev/termination-log";
 /// Marks every process of a cluster for `tests/harness/cluster/down`.
-const MARK: &str = "STELLAR_CLUSTER_PROCESS_OF";
+const CLUSTER_MARKER: &str = "STELLAR_CLUSTER_PROCESS_OF";
 
-/// Whether the container is really run. What it would need (stellar-core, say) is not here otherwise.
+/// Whether the container really runs. Only the operator's own program is available here, and no stellar-core.
 pub(crate) fn is_real(container: &Container) -> bool {
     container.name == "render-config"
         || container
@@ -44,7 +44,7 @@ impl Prepared {
     /// Adds a flag, or replaces its value.
     pub(crate) fn set_flag(&mut self, flag: &str, value: &str) {
         match self.arguments.iter_mut().skip_while(|word| *word != flag).nth(1) {
-            Some(given) => value.clone_into(given),
+            Some(existing) => value.clone_into(existing),
             None => self.arguments.extend([flag, value].map(str::to_owned)),
         }
     }
@@ -57,7 +57,7 @@ impl Prepared {
 
 /// Why a container cannot be started yet.
 #[derive(Debug)]
-pub(crate) enum Unready {
+pub(crate) enum StartError {
     /// A volume cannot be made: the container waits as it is.
     Mount(String),
     /// Its environment cannot be resolved.
@@ -71,12 +71,12 @@ pub(crate) fn prepare(
     sources: &Sources,
     directory: &Path,
     operator: &Path,
-) -> Result<Prepared, Unready> {
+) -> Result<Prepared, StartError> {
     let volumes = directory.join("volumes");
-    volumes::make(pod, &volumes, sources).map_err(Unready::Mount)?;
-    let env = env::resolve(container, pod, sources).map_err(Unready::Config)?;
+    volumes::make(pod, &volumes, sources).map_err(StartError::Mount)?;
+    let env = env::resolve(container, pod, sources).map_err(StartError::Config)?;
     let work = directory.join("work").join(&container.name);
-    std::fs::create_dir_all(&work).map_err(|error| Unready::Mount(error.to_string()))?;
+    std::fs::create_dir_all(&work).map_err(|error| StartError::Mount(error.to_string()))?;
     let message = directory.join(format!("{}.termination-log", container.name));
     let mut mapping = volumes::mapping(container, &volumes, &env);
     mapping.insert(
@@ -87,11 +87,11 @@ pub(crate) fn prepare(
         message.clone(),
     );
 
-    let play = |text: &String| mapping.rewrite(&env::expand(text, &env));
+    let expand_and_rewrite = |text: &String| mapping.rewrite(&env::expand(text, &env));
     let mut words = container.command.iter().flatten();
     let first = words.next();
     let program = match first {
-        Some(first) if !is_program(Some(first)) => play(first),
+        Some(first) if !is_program(Some(first)) => expand_and_rewrite(first),
         _ => operator.display().to_string(),
     };
     // No container here runs the copy of the program, and a debug build is large.
@@ -100,7 +100,8 @@ pub(crate) fn prepare(
         .iter()
         .flatten()
         .filter(|flag| !flag.starts_with("--copy-to="));
-    let arguments = words.chain(flags).map(play).collect();
+    let arguments = words.chain(flags).map(expand_and_rewrite).collect();
+
     let mut env: BTreeMap<_, _> = env
         .iter()
         .map(|(name, value)| (name.clone(), mapping.rewrite(value)))
@@ -109,7 +110,7 @@ pub(crate) fn prepare(
     for (name, value) in [
         ("PATH", host("PATH")),
         ("HOSTNAME", pod.metadata.name.clone()),
-        (MARK, host(MARK)),
+        (CLUSTER_MARKER, host(CLUSTER_MARKER)),
     ] {
         if let Some(value) = value {
             env.entry(name.to_owned()).or_insert(value);
@@ -117,6 +118,7 @@ pub(crate) fn prepare(
     }
     env.entry("HOME".to_owned())
         .or_insert_with(|| work.display().to_string());
+
     let log = directory.join(format!("{}.log", container.name));
     Ok(Prepared {
         program,
@@ -132,7 +134,7 @@ pub(crate) fn prepare(
 pub(crate) async fn run(prepared: &Prepared, fall_back_to_log: bool, containers: usize) -> Ended {
     let started_at = now();
     // Earlier runs' output is in the log too.
-    let logged = std::fs::metadata(&prepared.log).map_or(0, |metadata| metadata.len());
+    let earlier_log_size = std::fs::metadata(&prepared.log).map_or(0, |metadata| metadata.len());
     // An empty file, as a kubelet makes it: the program may open it without creating it.
     let outcome = match std::fs::write(&prepared.message, "") {
         Ok(()) => execute(prepared).await,
@@ -142,10 +144,11 @@ pub(crate) async fn run(prepared: &Prepared, fall_back_to_log: bool, containers:
         Ok(status) => (status.code().unwrap_or(137), String::new()),
         Err(error) => (128, format!("{}: {error}", prepared.program)),
     };
+
     let mut content = std::fs::read(&prepared.message).unwrap_or_default();
     if content.is_empty() && exit_code != 0 && fall_back_to_log {
         let log = std::fs::read(&prepared.log).unwrap_or_default();
-        let begin = usize::try_from(logged)
+        let begin = usize::try_from(earlier_log_size)
             .unwrap_or(0)
             .max(log.len().saturating_sub(2048))
             .min(log.len());
@@ -156,7 +159,7 @@ pub(crate) async fn run(prepared: &Prepared, fall_back_to_log: bool, containers:
     }
     Ended {
         exit_code,
-        message: message::cut(&content, containers),
+        message: message::truncate(&content, containers),
         started_at,
         finished_at: now(),
     }
@@ -166,7 +169,7 @@ async fn execute(prepared: &Prepared) -> std::io::Result<std::process::ExitStatu
     spawn(prepared)?.wait().await
 }
 
-/// Starts the container; it is killed with what is given back.
+/// Starts the container's process, which is killed when the returned `Child` is dropped.
 pub(crate) fn spawn(prepared: &Prepared) -> std::io::Result<Child> {
     let log = std::fs::OpenOptions::new()
         .create(true)

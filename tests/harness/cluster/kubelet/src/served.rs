@@ -20,19 +20,21 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 
 use crate::sources::{History, Sources};
-use crate::status::in_time;
+use crate::status::with_timeout;
 use crate::{Arguments, now, run, terminated};
 
 /// Annotation of a pod whose container is run.
-const RUNS: &str = "test.stellar.org/runs";
+const RUNS_ANNOTATION: &str = "test.stellar.org/runs";
 /// Annotation of such a pod: the port of loopback for each port that its container names, such as `{"probes":41234}`.
-const PORTS: &str = "test.stellar.org/ports";
-const LOOK: Duration = Duration::from_millis(300);
+const PORTS_ANNOTATION: &str = "test.stellar.org/ports";
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const BACK_OFF: Duration = Duration::from_secs(1);
 
 /// Whether the pod has the annotation to run its container.
 pub(crate) fn is_served(pod: &Pod) -> bool {
-    pod.annotations().get(RUNS).is_some_and(|value| value == "true")
+    pod.annotations()
+        .get(RUNS_ANNOTATION)
+        .is_some_and(|value| value == "true")
 }
 
 /// The port of loopback for a port of a pod's container; `None` if no process serves it.
@@ -46,22 +48,22 @@ pub(crate) fn local_port(pod: &Pod, port: &IntOrString) -> Option<u16> {
             ports.find(|port| port.container_port == *number)?.name.clone()
         }
     };
-    let ports: Value = serde_json::from_str(pod.annotations().get(PORTS)?).ok()?;
+    let ports: Value = serde_json::from_str(pod.annotations().get(PORTS_ANNOTATION)?).ok()?;
     u16::try_from(ports[name?].as_u64()?).ok()
 }
 
 /// Runs the pod's container until the pod is deleted, and then removes the pod, whether its container started or not.
-pub(crate) async fn live(client: Client, arguments: Arguments, history: History, pod: Pod, directory: &Path) {
+pub(crate) async fn run_pod(client: Client, arguments: Arguments, history: History, pod: Pod, directory: &Path) {
     let Some(container) = pod.spec.as_ref().and_then(|spec| spec.containers.first()).cloned() else {
         return;
     };
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
     let mut restarts = 0;
     loop {
-        let started = begin(&client, &arguments, &history, &pod, &container, directory).await;
+        let started = start_container(&client, &arguments, &history, &pod, &container, directory).await;
         match started {
             Ok(mut running) => {
-                if running.follow(&api, &pod, restarts).await {
+                if running.supervise(&api, &pod, restarts).await {
                     break;
                 }
                 restarts += 1;
@@ -78,7 +80,7 @@ pub(crate) async fn live(client: Client, arguments: Arguments, history: History,
 
 /// Whether a pod terminates or is gone. One that cannot be read is neither.
 async fn is_deleted(api: &Api<Pod>, pod: &Pod) -> bool {
-    in_time(api.get_opt(&pod.name_any())).await.is_ok_and(|stored| {
+    with_timeout(api.get_opt(&pod.name_any())).await.is_ok_and(|stored| {
         stored.is_none_or(|stored| stored.uid() != pod.uid() || stored.metadata.deletion_timestamp.is_some())
     })
 }
@@ -89,7 +91,7 @@ struct Running {
     started: String,
 }
 
-async fn begin(
+async fn start_container(
     client: &Client,
     arguments: &Arguments,
     history: &History,
@@ -98,18 +100,22 @@ async fn begin(
     directory: &Path,
 ) -> anyhow::Result<Running> {
     let sources = Sources::read(client, pod, history, arguments.read_late).await?;
-    let mut prepared = run::prepare(pod, container, &sources, directory, arguments.program_of(container))
+    let mut prepared = run::prepare(pod, container, &sources, directory, arguments.program_for(container))
         .map_err(|reason| anyhow::anyhow!("{reason:?}"))?;
     let kubeconfig = directory.join("kubeconfig");
-    std::fs::write(&kubeconfig, identity(client, pod).await?)?;
-    let (webhook, probes) = (free_port()?, free_port()?);
+    std::fs::write(&kubeconfig, kubeconfig_for(client, pod).await?)?;
+
+    let webhook = free_port()?;
+    let probes = free_port()?;
     prepared.set("KUBECONFIG", &kubeconfig.display().to_string());
     prepared.set("WEBHOOK_LISTEN", &format!("127.0.0.1:{webhook}"));
     prepared.set("PROBE_LISTEN", &format!("127.0.0.1:{probes}"));
+
     let ports = json!({ "webhook": webhook, "probes": probes }).to_string();
-    let patch = json!({ "metadata": { "uid": pod.uid(), "annotations": { PORTS: ports } } });
+    let patch = json!({ "metadata": { "uid": pod.uid(), "annotations": { PORTS_ANNOTATION: ports } } });
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
-    in_time(api.patch(&pod.name_any(), &PatchParams::default(), &Patch::Merge(&patch))).await?;
+    with_timeout(api.patch(&pod.name_any(), &PatchParams::default(), &Patch::Merge(&patch))).await?;
+
     let child = run::spawn(&prepared)?;
     Ok(Running {
         child,
@@ -119,8 +125,8 @@ async fn begin(
 }
 
 impl Running {
-    /// Follows the process; true if it ended because its pod is deleted.
-    async fn follow(&mut self, api: &Api<Pod>, pod: &Pod, restarts: i32) -> bool {
+    /// Publishes the process's readiness until it ends. Returns `true` if it ended because its pod is deleted.
+    async fn supervise(&mut self, api: &Api<Pod>, pod: &Pod, restarts: i32) -> bool {
         let mut published = None;
         loop {
             if let Ok(Some(status)) = self.child.try_wait() {
@@ -129,19 +135,19 @@ impl Running {
                 return false;
             }
             if is_deleted(api, pod).await {
-                self.end(pod).await;
+                self.terminate(pod).await;
                 return true;
             }
             let ready = is_ready(self.probes).await;
             if published != Some(ready) && self.publish(api, pod, ready, restarts).await {
                 published = Some(ready);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// SIGTERM, the pod's grace period, SIGKILL.
-    async fn end(&mut self, pod: &Pod) {
+    async fn terminate(&mut self, pod: &Pod) {
         let grace = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds);
         let grace = Duration::from_secs(u64::try_from(grace.unwrap_or(30)).unwrap_or(30));
         if let Some(process) = self.child.id() {
@@ -167,24 +173,23 @@ impl Running {
                 })
             })
             .collect();
-        let word = if ready { "True" } else { "False" };
         let conditions: Vec<Value> = ["Initialized", "ContainersReady", "Ready", "PodScheduled"]
             .map(|kind| {
-                let holds = matches!(kind, "Initialized" | "PodScheduled") || ready;
-                json!({ "type": kind, "status": if holds { "True" } else { word }, "lastTransitionTime": now() })
+                let is_true = matches!(kind, "Initialized" | "PodScheduled") || ready;
+                json!({ "type": kind, "status": if is_true { "True" } else { "False" }, "lastTransitionTime": now() })
             })
             .to_vec();
         let patch =
             json!({ "status": { "phase": "Running", "containerStatuses": statuses, "conditions": conditions } });
         let parameters = PatchParams::default();
-        in_time(api.patch_status(&pod.name_any(), &parameters, &Patch::Merge(&patch)))
+        with_timeout(api.patch_status(&pod.name_any(), &parameters, &Patch::Merge(&patch)))
             .await
             .is_ok()
     }
 }
 
 /// A kubeconfig with a token of the pod's ServiceAccount.
-async fn identity(client: &Client, pod: &Pod) -> anyhow::Result<String> {
+async fn kubeconfig_for(client: &Client, pod: &Pod) -> anyhow::Result<String> {
     let namespace = pod.namespace().unwrap_or_default();
     let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), &namespace);
@@ -192,8 +197,9 @@ async fn identity(client: &Client, pod: &Pod) -> anyhow::Result<String> {
     let request: TokenRequest =
         serde_json::from_value(json!({ "spec": { "audiences": [], "expirationSeconds": 30 * 24 * 3600 } }))?;
     let account = account.unwrap_or_else(|| "default".to_owned());
-    let answer = in_time(accounts.create_token_request(&account, &PostParams::default(), &request)).await?;
-    let token = answer.status.map(|status| status.token);
+    let response = with_timeout(accounts.create_token_request(&account, &PostParams::default(), &request)).await?;
+    let token = response.status.map(|status| status.token);
+
     let mut kubeconfig = Kubeconfig::read()?;
     for user in &mut kubeconfig.auth_infos {
         user.auth_info = Some(serde_json::from_value(json!({ "token": token }))?);
@@ -212,14 +218,14 @@ fn free_port() -> std::io::Result<u16> {
 }
 
 async fn is_ready(port: u16) -> bool {
-    let asked = async {
+    let probe = async {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.ok()?;
         let request = b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
         stream.write_all(request).await.ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.ok()?;
-        Some(answer.starts_with("HTTP/1.1 200 "))
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.ok()?;
+        Some(response.starts_with("HTTP/1.1 200 "))
     };
-    let answer = tokio::time::timeout(Duration::from_secs(1), asked).await;
-    answer.ok().flatten().unwrap_or(false)
+    let response = tokio::time::timeout(Duration::from_secs(1), probe).await;
+    response.ok().flatten().unwrap_or(false)
 }

@@ -23,7 +23,7 @@ use crate::{Arguments, run, volumes};
 /// Annotation of a pod: nothing answers at the port of its sidecar.
 const BLOCKED: &str = "test.stellar.org/blocked";
 /// Annotation of the pod of a StellarNode: its sidecar runs.
-const WANTED: &str = "test.stellar.org/sidecar";
+const RUNS_SIDECAR: &str = "test.stellar.org/sidecar";
 /// Annotation of a pod: from now on its ledgers have other hashes.
 const FORKED: &str = "test.stellar.org/forked";
 
@@ -35,20 +35,22 @@ pub(crate) struct Sidecars {
 }
 
 impl Sidecars {
-    pub(crate) fn see(&mut self, client: &Client, arguments: &Arguments, pod: &Pod, directory: PathBuf) {
-        let runs = pod
+    pub(crate) fn handle_change(&mut self, client: &Client, arguments: &Arguments, pod: &Pod, directory: PathBuf) {
+        let is_running = pod
             .status
             .as_ref()
             .is_some_and(|status| status.phase.as_deref() == Some("Running"));
         let is_stopped = pod.metadata.deletion_timestamp.is_some() || pod.annotations().contains_key(BLOCKED);
-        if !runs || is_stopped || sidecar_of(pod).is_none() {
+        if !is_running || is_stopped || sidecar_of(pod).is_none() {
             return self.forget(pod);
         }
         let sender = self.pods.entry(pod.uid().unwrap_or_default()).or_insert_with(|| {
-            let ((sender, pod), client, arguments) = (watch::channel(pod.clone()), client.clone(), arguments.clone());
+            let (sender, pod) = watch::channel(pod.clone());
+            let client = client.clone();
+            let arguments = arguments.clone();
             let networks = self.networks.clone();
             tokio::spawn(async move {
-                if let Err(error) = Box::pin(live(&client, &arguments, pod, &directory, networks)).await {
+                if let Err(error) = Box::pin(run_sidecar(&client, &arguments, pod, &directory, networks)).await {
                     tracing::warn!(directory = %directory.display(), "running a sidecar: {error:#}");
                 }
             });
@@ -65,11 +67,11 @@ impl Sidecars {
 fn sidecar_of(pod: &Pod) -> Option<&Container> {
     let spec = pod.spec.as_ref()?;
     let mut containers = spec.init_containers.iter().flatten().chain(&spec.containers);
-    containers.find(|one| one.name == "health")
+    containers.find(|container| container.name == "health")
 }
 
 fn runs_real_sidecar(pod: &Pod) -> bool {
-    pod.annotations().contains_key("stellar.org/added") || pod.annotations().contains_key(WANTED)
+    pod.annotations().contains_key("stellar.org/added") || pod.annotations().contains_key(RUNS_SIDECAR)
 }
 
 /// Serves a rising ledger number, without which each restart would take 45 s longer.
@@ -78,7 +80,7 @@ fn runs_real_sidecar(pod: &Pod) -> bool {
 /// ledgers on the simulated volumes.
 async fn serve_rising_ledger(address: &str) -> std::io::Result<()> {
     let started = std::time::Instant::now();
-    let answer = async move |RawQuery(query): RawQuery| match query {
+    let respond = async move |RawQuery(query): RawQuery| match query {
         Some(_) => Err(StatusCode::NOT_FOUND),
         None => Ok(format!(
             r#"{{"ledger":"{}:0","protocol":0}}"#,
@@ -89,26 +91,27 @@ async fn serve_rising_ledger(address: &str) -> std::io::Result<()> {
     let listener = TcpListener::bind((address, 11628)).await?;
     axum::serve(
         listener,
-        axum::Router::new().route("/ledger", axum::routing::get(answer)),
+        axum::Router::new().route("/ledger", axum::routing::get(respond)),
     )
     .await
 }
 
-async fn live(
+async fn run_sidecar(
     client: &Client,
     arguments: &Arguments,
     mut changes: watch::Receiver<Pod>,
     directory: &Path,
     networks: Networks,
 ) -> anyhow::Result<()> {
-    let (pod, history) = (changes.borrow().clone(), History::default());
+    let pod = changes.borrow().clone();
+    let history = History::default();
     let sources = || Sources::read(client, &pod, &history, std::time::Duration::ZERO);
-    let sidecar = sidecar_of(&pod).context("it has no sidecar")?;
+    let sidecar = sidecar_of(&pod).context("the pod has no sidecar")?;
     let address = pod
         .status
         .as_ref()
         .and_then(|status| status.pod_ip.as_ref())
-        .context("it has no address")?;
+        .context("the pod has no address")?;
 
     if !runs_real_sidecar(&pod) {
         tokio::select! {
@@ -124,10 +127,11 @@ async fn live(
         sidecar,
         &sources().await?,
         directory,
-        arguments.program_of(sidecar),
+        arguments.program_for(sidecar),
     );
     let mut prepared = prepared.map_err(|reason| anyhow::anyhow!("{reason:?}"))?;
     let core = Arc::new(Core::start(&directory.join("volumes"), &pod.name_any(), networks)?);
+
     // One socket stands for both ports. Nothing listens at the pod's own address.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let port = listener.local_addr()?.port();
@@ -138,11 +142,12 @@ async fn live(
     // With an empty label, the C library refuses a name without asking a DNS server.
     prepared.set_flag("--cluster-domain", ".");
     let _sidecar = run::spawn(&prepared)?;
+
     let newest = changes.clone();
-    let answer = async move |Route(command): Route<String>, Query(query)| {
-        core.answer(&command, &query, newest.borrow().annotations().contains_key(FORKED))
+    let respond = async move |Route(command): Route<String>, Query(query)| {
+        core.respond(&command, &query, newest.borrow().annotations().contains_key(FORKED))
     };
-    let routes = axum::Router::new().route("/{command}", axum::routing::get(answer));
+    let routes = axum::Router::new().route("/{command}", axum::routing::get(respond));
     // As a kubelet does, it mounts a changed ConfigMap when the pod changes.
     let mounts = async {
         while changes.changed().await.is_ok() {

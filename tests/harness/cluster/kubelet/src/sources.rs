@@ -14,7 +14,7 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, ResourceExt as _};
 
 /// How long old content is kept: longer than any simulated delay.
-const KEPT: Duration = Duration::from_secs(600);
+const RETENTION: Duration = Duration::from_secs(600);
 
 /// Keys and values of a ConfigMap or Secret.
 #[derive(Debug, Clone, Default)]
@@ -42,7 +42,7 @@ impl Data {
     }
 }
 
-fn of_config_map(map: ConfigMap) -> Data {
+fn config_map_data(map: ConfigMap) -> Data {
     let text = map
         .data
         .into_iter()
@@ -54,7 +54,7 @@ fn of_config_map(map: ConfigMap) -> Data {
     )
 }
 
-fn of_secret(secret: Secret) -> Data {
+fn secret_data(secret: Secret) -> Data {
     Data(
         secret
             .data
@@ -95,23 +95,23 @@ impl Sources {
     }
 
     /// The name of the PersistentVolume of a claim whose content is kept.
-    pub(crate) fn volume_of(&self, claim: &str) -> Option<&str> {
+    pub(crate) fn bound_volume(&self, claim: &str) -> Option<&str> {
         self.volumes.get(claim).map(String::as_str)
     }
 
-    /// Reads the pod's Secrets as they are now, and its ConfigMaps as they were `late` ago.
-    pub(crate) async fn read(client: &Client, pod: &Pod, history: &History, late: Duration) -> kube::Result<Self> {
+    /// Reads the pod's Secrets as they are now, and its ConfigMaps as they were `delay` ago.
+    pub(crate) async fn read(client: &Client, pod: &Pod, history: &History, delay: Duration) -> kube::Result<Self> {
         let namespace = pod.namespace().unwrap_or_default();
         let (config_maps, secrets) = references(pod);
         let mut sources = Self::default();
         for name in config_maps {
-            let data = if late.is_zero() {
+            let data = if delay.is_zero() {
                 Api::<ConfigMap>::namespaced(client.clone(), &namespace)
                     .get_opt(&name)
                     .await?
-                    .map(of_config_map)
+                    .map(config_map_data)
             } else {
-                history.at(&namespace, &name, late)
+                history.at(&namespace, &name, delay)
             };
             sources.config_maps.extend(data.map(|data| (name, data)));
         }
@@ -119,11 +119,11 @@ impl Sources {
             let secret = Api::<Secret>::namespaced(client.clone(), &namespace)
                 .get_opt(&name)
                 .await?;
-            sources.secrets.extend(secret.map(|secret| (name, of_secret(secret))));
+            sources.secrets.extend(secret.map(|secret| (name, secret_data(secret))));
         }
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         // Only that container reads or writes a claim.
-        let volumes = volumes.filter(|_| crate::status::of(pod, crate::links::AWAITS).is_some());
+        let volumes = volumes.filter(|_| crate::status::find(pod, crate::links::AWAIT_LEDGER).is_some());
         for source in volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref()) {
             let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &namespace);
             let claim = claims.get_opt(&source.claim_name).await?;
@@ -203,17 +203,17 @@ impl History {
         versions.push((since, data));
         let old = versions
             .iter()
-            .filter(|(since, _)| since.is_some_and(|since| since.elapsed() > KEPT))
+            .filter(|(since, _)| since.is_some_and(|since| since.elapsed() > RETENTION))
             .count();
         versions.drain(..old.saturating_sub(1));
     }
 
-    /// The content that was `late` ago, or the first one of a newer ConfigMap. A failed mount would stagger the first
+    /// The content that was `delay` ago, or the first one of a newer ConfigMap. A failed mount would stagger the first
     /// start of a network, and simulated pods then vote without the quorum of their written set.
-    fn at(&self, namespace: &str, name: &str, late: Duration) -> Option<Data> {
+    fn at(&self, namespace: &str, name: &str, delay: Duration) -> Option<Data> {
         let maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let versions = maps.get(&(namespace.to_owned(), name.to_owned()))?;
-        let seen = |since: &Option<Instant>| since.is_none_or(|since| since.elapsed() >= late);
+        let seen = |since: &Option<Instant>| since.is_none_or(|since| since.elapsed() >= delay);
         versions
             .iter()
             .rev()
@@ -231,10 +231,12 @@ pub(crate) async fn watch(client: Client, history: History) {
         let key = |map: &ConfigMap| (map.namespace().unwrap_or_default(), map.name_any());
         match event {
             Ok(watcher::Event::InitApply(map)) => {
-                history.record(key(&map), (!first).then(Instant::now), Some(of_config_map(map)));
+                history.record(key(&map), (!first).then(Instant::now), Some(config_map_data(map)));
             }
             Ok(watcher::Event::InitDone) => first = false,
-            Ok(watcher::Event::Apply(map)) => history.record(key(&map), Some(Instant::now()), Some(of_config_map(map))),
+            Ok(watcher::Event::Apply(map)) => {
+                history.record(key(&map), Some(Instant::now()), Some(config_map_data(map)));
+            }
             Ok(watcher::Event::Delete(map)) => history.record(key(&map), Some(Instant::now()), None),
             Ok(watcher::Event::Init) => {}
             Err(error) => tracing::warn!(%error, "watching ConfigMaps"),
@@ -253,13 +255,14 @@ mod tests {
     }
 
     #[test]
-    fn history_returns_the_version_of_that_time() {
+    fn history_returns_the_config_map_as_it_was_at_the_given_time() {
         let history = History::default();
         let key = || ("ns".to_owned(), "m".to_owned());
         let ago = |seconds| Instant::now().checked_sub(Duration::from_secs(seconds)).unwrap();
         history.record(key(), None, Some(data("first")));
         history.record(key(), Some(ago(10)), Some(data("second")));
         history.record(key(), Some(ago(5)), None);
+
         let at = |seconds| {
             history
                 .at("ns", "m", Duration::from_secs(seconds))
@@ -267,18 +270,20 @@ mod tests {
         };
         assert_eq!(at(20).as_deref(), Some("first"));
         assert_eq!(at(7).as_deref(), Some("second"));
-        assert_eq!(at(1), None);
+        assert_eq!(at(1), None, "deleted five seconds ago");
         assert_eq!(history.at("ns", "other", Duration::ZERO).map(|data| data.text()), None);
     }
 
     #[test]
-    fn a_new_config_map_is_read_in_its_first_version() {
+    fn history_returns_the_first_version_of_a_config_map_newer_than_the_delay() {
         let history = History::default();
         for text in ["first", "second"] {
             let key = ("ns".to_owned(), "m".to_owned());
             history.record(key, Some(Instant::now()), Some(data(text)));
         }
+
         let read = history.at("ns", "m", Duration::from_secs(300));
+
         assert_eq!(read.map(|data| data.text()), Some(data("first").text()));
     }
 }

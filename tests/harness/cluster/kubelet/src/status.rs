@@ -36,13 +36,13 @@ pub(crate) fn waiting(reason: &str, message: &str) -> Value {
 
 /// Whether the container has ended with success.
 pub(crate) fn succeeded(pod: &Pod, container: &str) -> bool {
-    of(pod, container)
+    find(pod, container)
         .and_then(|status| status.state.as_ref()?.terminated.as_ref())
         .is_some_and(|terminated| terminated.exit_code == 0)
 }
 
 /// The stored status of the container.
-pub(crate) fn of<'a>(pod: &'a Pod, container: &str) -> Option<&'a ContainerStatus> {
+pub(crate) fn find<'a>(pod: &'a Pod, container: &str) -> Option<&'a ContainerStatus> {
     let statuses = pod.status.as_ref()?.init_container_statuses.as_ref()?;
     statuses.iter().find(|status| status.name == container)
 }
@@ -72,6 +72,7 @@ pub(crate) async fn publish(api: &Api<Pod>, pod: &Pod, container: &str, state: &
                 status["state"] = state.clone();
             }
         }
+
         let patch = json!({
             "metadata": { "resourceVersion": stored.resource_version() },
             "status": { "initContainerStatuses": statuses },
@@ -79,11 +80,11 @@ pub(crate) async fn publish(api: &Api<Pod>, pod: &Pod, container: &str, state: &
         let name = pod.name_any();
         let parameters = PatchParams::default();
         let patch = Patch::Merge(&patch);
-        match in_time(api.patch_status(&name, &parameters, &patch)).await {
+        match with_timeout(api.patch_status(&name, &parameters, &patch)).await {
             Ok(pod) => return Some(pod),
             Err(error) => tracing::debug!(pod = name, %error, "publishing again"),
         }
-        match in_time(api.get_opt(&name)).await {
+        match with_timeout(api.get_opt(&name)).await {
             Ok(Some(found)) if found.uid() == pod.uid() => stored = found,
             Ok(_) => return None,
             Err(error) => {
@@ -108,12 +109,12 @@ pub(crate) async fn publish_failed_mount(client: &Client, pod: &Pod, message: &s
     });
     let events: Api<Event> = Api::namespaced(client.clone(), &namespace);
     let parameters = PatchParams::apply("kubelet").force();
-    if let Err(error) = in_time(events.patch(&name, &parameters, &Patch::Apply(&event))).await {
+    if let Err(error) = with_timeout(events.patch(&name, &parameters, &Patch::Apply(&event))).await {
         tracing::warn!(pod = pod.name_any(), %error, "publishing an Event");
     }
 }
 
 /// Adds a timeout to a call, because kube sets no read timeout.
-pub(crate) async fn in_time<T>(call: impl Future<Output = kube::Result<T>>) -> anyhow::Result<T> {
+pub(crate) async fn with_timeout<T>(call: impl Future<Output = kube::Result<T>>) -> anyhow::Result<T> {
     Ok(tokio::time::timeout(Duration::from_secs(10), call).await??)
 }

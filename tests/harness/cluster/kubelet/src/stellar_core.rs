@@ -23,7 +23,7 @@ pub(crate) struct Networks(Arc<Mutex<HashMap<String, Network>>>);
 
 #[derive(Debug)]
 struct Network {
-    began: Instant,
+    started: Instant,
     /// One public key for each core that runs.
     running: Vec<Option<String>>,
     /// The first vote for a value applies it.
@@ -34,11 +34,12 @@ pub(crate) struct Core {
     config: Value,
     key: Option<String>,
     networks: Networks,
-    told: Mutex<Told>,
+    commands: Mutex<CommandState>,
 }
 
+/// What HTTP commands have set.
 #[derive(Default)]
-struct Told {
+struct CommandState {
     peers: BTreeSet<String>,
     upgrade_time: i64,
 }
@@ -64,7 +65,7 @@ impl Core {
             key: seed.and_then(|seed| keypair::public_key(&seed)),
             config,
             networks,
-            told: Mutex::default(),
+            commands: Mutex::default(),
         };
         core.in_network(|network| network.running.push(core.key.clone()));
         Ok(core)
@@ -76,7 +77,7 @@ impl Core {
 
     fn in_network<T>(&self, work: impl FnOnce(&mut Network) -> T) -> T {
         let new = || Network {
-            began: Instant::now(),
+            started: Instant::now(),
             running: Vec::new(),
             upgraded: BTreeMap::new(),
         };
@@ -85,31 +86,32 @@ impl Core {
     }
 
     /// A core that has forked gives each ledger another hash.
-    pub(crate) fn answer(&self, command: &str, query: &BTreeMap<String, String>, has_forked: bool) -> String {
-        let given = |name: &str| query.get(name).map_or("", String::as_str);
-        let answer = match command {
-            "connect" => json!(
-                lock(&self.told)
-                    .peers
-                    .insert(format!("{}:{}", given("peer"), given("port")))
-            ),
-            "peers" => json!({ "authenticated_peers": { "outbound": lock(&self.told).peers } }),
+    pub(crate) fn respond(&self, command: &str, query: &BTreeMap<String, String>, has_forked: bool) -> String {
+        let parameter = |name: &str| query.get(name).map_or("", String::as_str);
+        let response = match command {
+            "connect" => json!(lock(&self.commands).peers.insert(format!(
+                "{}:{}",
+                parameter("peer"),
+                parameter("port")
+            ))),
+            "peers" => json!({ "authenticated_peers": { "outbound": lock(&self.commands).peers } }),
             "quorum" => self.quorum(),
             "info" => self.info(has_forked),
-            "upgrades" if given("mode") == "set" => {
-                lock(&self.told).upgrade_time = given("upgradetime").parse().map_or(0, Timestamp::as_second);
-                let values = UPGRADES.map(|(asked, shown)| Some((shown, given(asked).parse::<u64>().ok()?)));
+            "upgrades" if parameter("mode") == "set" => {
+                lock(&self.commands).upgrade_time = parameter("upgradetime").parse().map_or(0, Timestamp::as_second);
+                let values = UPGRADES
+                    .map(|(query_name, info_name)| Some((info_name, parameter(query_name).parse::<u64>().ok()?)));
                 self.in_network(|network| network.upgraded.extend(values.into_iter().flatten()));
                 return String::new();
             }
-            "upgrades" => json!({ "time": lock(&self.told).upgrade_time }),
+            "upgrades" => json!({ "time": lock(&self.commands).upgrade_time }),
             _ => Value::Null,
         };
-        answer.to_string()
+        response.to_string()
     }
 
-    /// The entries of `[[VALIDATORS]]` of its own home domain. It reaches them without being told.
-    fn colleagues(&self) -> impl Iterator<Item = &Value> {
+    /// The entries of `[[VALIDATORS]]` of its own home domain. It reaches them without a `connect` command.
+    fn organisation_members(&self) -> impl Iterator<Item = &Value> {
         let entries = self.config["VALIDATORS"].as_array().into_iter().flatten();
         entries.filter(|entry| entry["HOME_DOMAIN"] == self.config["NODE_HOME_DOMAIN"])
     }
@@ -124,19 +126,21 @@ impl Core {
             .flatten()
             .filter_map(Value::as_str);
         let pods = known.filter(|peer| peer.starts_with("127."));
-        let colleagues = self.colleagues().filter(|entry| entry["ADDRESS"].is_string());
-        lock(&self.told).peers.len() + pods.count() + colleagues.count()
+        let organisation_members = self.organisation_members().filter(|entry| entry["ADDRESS"].is_string());
+        lock(&self.commands).peers.len() + pods.count() + organisation_members.count()
     }
 
     fn ledger(&self) -> u64 {
         match self.peer_count() {
             0 => 1,
-            _ => 2 + self.in_network(|network| network.began.elapsed().as_secs()),
+            _ => 2 + self.in_network(|network| network.started.elapsed().as_secs()),
         }
     }
 
     fn quorum(&self) -> Value {
-        let keys = self.colleagues().filter_map(|entry| entry["PUBLIC_KEY"].as_str());
+        let keys = self
+            .organisation_members()
+            .filter_map(|entry| entry["PUBLIC_KEY"].as_str());
         let members: Vec<&str> = keys.chain(self.key.as_deref()).collect();
         let agree = self.in_network(|network| network.running.clone());
         let agree: Vec<String> = agree.into_iter().flatten().collect();
@@ -145,7 +149,8 @@ impl Core {
         json!({ "node": self.key, "qset": { "ledger": self.ledger(), "agree": agree, "value": set, "validated": validated } })
     }
 
-    /// Its flat quorum set, if these keys satisfy it. A real one closes no ledger otherwise, and so is no witness.
+    /// Its flat quorum set, if these keys satisfy it. A real one closes no ledger otherwise, and so is no quorum
+    /// observer.
     fn satisfied_set(&self, agree: &[String]) -> Option<Value> {
         let set = &self.config["QUORUM_SET"];
         let keys = set["VALIDATORS"].as_array()?;
@@ -176,8 +181,8 @@ impl Core {
 impl Drop for Core {
     fn drop(&mut self) {
         self.in_network(|network| {
-            if let Some(place) = network.running.iter().position(|key| *key == self.key) {
-                network.running.remove(place);
+            if let Some(index) = network.running.iter().position(|key| *key == self.key) {
+                network.running.remove(index);
             }
         });
     }

@@ -10,19 +10,19 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 
-use crate::status::in_time;
+use crate::status::with_timeout;
 
 /// As long as a process that obeys SIGTERM takes.
-const STOPS: Duration = Duration::from_millis(300);
+const STOP_TIME: Duration = Duration::from_millis(300);
 
 /// The terminating pods by uid.
 #[derive(Debug, Default)]
 pub(crate) struct Terminated(HashSet<String>);
 
 impl Terminated {
-    /// Removes a terminating pod without finalizers. `runs` says whether it has a process, which removes it at its end.
-    pub(crate) fn see(&mut self, client: &Client, pod: &Pod, runs: bool) {
-        let terminates = pod.metadata.deletion_timestamp.is_some() && pod.finalizers().is_empty() && !runs;
+    /// Removes a terminating pod without finalizers. A pod with a process is removed when that process ends.
+    pub(crate) fn handle_change(&mut self, client: &Client, pod: &Pod, has_process: bool) {
+        let terminates = pod.metadata.deletion_timestamp.is_some() && pod.finalizers().is_empty() && !has_process;
         if terminates && self.0.insert(pod.uid().unwrap_or_default()) {
             tokio::spawn(remove(client.clone(), pod.clone()));
         }
@@ -35,25 +35,25 @@ impl Terminated {
 
 /// Removes a pod, and no other of its name; tries until it is gone.
 pub(crate) async fn remove(client: Client, pod: Pod) {
-    let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
+    let name = pod.name_any();
+    let uid = pod.uid().unwrap_or_default();
     let api: Api<Pod> = Api::namespaced(client, &pod.namespace().unwrap_or_default());
     loop {
-        tokio::time::sleep(STOPS).await;
-        match in_time(api.delete(&name, &now_and_only(uid.clone()))).await {
+        tokio::time::sleep(STOP_TIME).await;
+        match with_timeout(api.delete(&name, &delete_now_by_uid(uid.clone()))).await {
             Ok(_) => return,
             Err(error) if is_gone(&error) => return,
-            Err(error) => tracing::warn!(pod = name, %error, "removing it again"),
+            Err(error) => tracing::warn!(pod = name, %error, "removing the pod"),
         }
     }
 }
 
-/// Deletes at once, and only the pod with this uid.
-fn now_and_only(uid: String) -> DeleteParams {
-    let only = Preconditions {
+fn delete_now_by_uid(uid: String) -> DeleteParams {
+    let preconditions = Preconditions {
         uid: Some(uid),
         resource_version: None,
     };
-    DeleteParams::default().grace_period(0).preconditions(only)
+    DeleteParams::default().grace_period(0).preconditions(preconditions)
 }
 
 /// Whether there is no such pod, or another one of that name.

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use k8s_openapi::api::core::v1::{Container, KeyToPath, Pod, Volume};
 
-use crate::env::{expand, field_of};
+use crate::env::{expand, pod_field};
 use crate::paths::Mapping;
 use crate::sources::{Data, Sources};
 
@@ -27,7 +27,7 @@ pub(crate) fn make(pod: &Pod, directory: &Path, sources: &Sources) -> Result<(),
         let target = directory.join(&volume.name);
         let failed = |error: io::Error| format!("volume {}: {error}", volume.name);
         let claim = volume.persistent_volume_claim.as_ref();
-        if let Some(content) = claim.and_then(|claim| sources.volume_of(&claim.claim_name)) {
+        if let Some(content) = claim.and_then(|claim| sources.bound_volume(&claim.claim_name)) {
             link(&target, directory, content).map_err(failed)?;
             continue;
         }
@@ -72,8 +72,9 @@ pub(crate) fn refresh_fields(pod: &Pod, directory: &Path) -> io::Result<()> {
             let field = item
                 .field_ref
                 .as_ref()
-                .and_then(|field| field_of(pod, &field.field_path));
-            let (text, target) = (field.unwrap_or_default(), directory.join(&volume.name));
+                .and_then(|field| pod_field(pod, &field.field_path));
+            let text = field.unwrap_or_default();
+            let target = directory.join(&volume.name);
             if fs::read_to_string(target.join(&item.path)).unwrap_or_default() != text {
                 write(&target, Path::new(&item.path), text.as_bytes(), DEFAULT_MODE)?;
             }
@@ -99,6 +100,7 @@ pub(crate) fn mapping(container: &Container, directory: &Path, env: &BTreeMap<St
     mapping
 }
 
+/// Path, content and mode of a file.
 type File = (PathBuf, Vec<u8>, i32);
 
 /// The files of a volume; `None` if its content does not come from the API.
@@ -203,60 +205,62 @@ mod tests {
     use crate::sources::{Data, Sources};
 
     /// Path, content and mode of a file.
-    type Plain = (String, String, i32);
+    type TextFile = (String, String, i32);
 
-    fn content(volume: &serde_json::Value) -> Result<Option<Vec<Plain>>, String> {
+    /// Returns the files of a volume. The ConfigMap `map` and the Secret `secret` exist, each with `a=1` and `b=2`.
+    fn content(volume: &serde_json::Value) -> Result<Option<Vec<TextFile>>, String> {
         let data = Data::from([("a".to_owned(), b"1".to_vec()), ("b".to_owned(), b"2".to_vec())]);
         let sources = Sources::new([("map".to_owned(), data.clone())], [("secret".to_owned(), data)]);
         let volume = serde_json::from_value(volume.clone()).map_err(|error| error.to_string())?;
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        let plain = |(path, bytes, mode): super::File| (path.display().to_string(), text(bytes), mode);
-        files(&volume, &sources).map(|files| files.map(|files| files.into_iter().map(plain).collect()))
+        let to_text_file = |(path, bytes, mode): super::File| (path.display().to_string(), text(bytes), mode);
+        files(&volume, &sources).map(|files| files.map(|files| files.into_iter().map(to_text_file).collect()))
     }
 
     #[test]
-    fn a_reference_selects_the_content() {
+    fn volume_source_selects_the_files_and_their_modes() {
         let file = |path: &str, content: &str, mode| (path.to_owned(), content.to_owned(), mode);
-        for (volume, expected) in [
-            (json!({ "name": "v", "emptyDir": {} }), Ok(None)),
-            (
-                json!({ "name": "v", "configMap": { "name": "no", "optional": true } }),
-                Ok(Some(vec![])),
-            ),
-            (
-                json!({ "name": "v", "configMap": { "name": "no" } }),
-                Err("configmap \"no\" not found".to_owned()),
-            ),
-            (
-                json!({ "name": "v", "configMap": { "name": "map" } }),
-                Ok(Some(vec![file("a", "1", 0o644), file("b", "2", 0o644)])),
-            ),
-            (
-                json!({ "name": "v", "secret": { "secretName": "secret", "defaultMode": 256,
-                    "items": [{ "key": "b", "path": "x/y" }] } }),
-                Ok(Some(vec![file("x/y", "2", 0o400)])),
-            ),
-            (
-                json!({ "name": "v", "csi": { "driver": "secrets.test.stellar.org",
-                    "nodePublishSecretRef": { "name": "secret" } } }),
-                Ok(Some(vec![file("a", "1", 0o644), file("b", "2", 0o644)])),
-            ),
-            (
-                json!({ "name": "v", "csi": { "driver": "no" } }),
-                Err("driver name no not found in the list of registered CSI drivers".to_owned()),
-            ),
-            (
-                json!({ "name": "v", "configMap": { "name": "map", "items": [{ "key": "c", "path": "c" }] } }),
-                Err("references non-existent key: c".to_owned()),
-            ),
-            (
-                json!({ "name": "v", "projected": { "sources": [
-                    { "configMap": { "name": "map", "items": [{ "key": "a", "path": "p", "mode": 288 }] } },
-                    { "secret": { "name": "no", "optional": true } } ] } }),
-                Ok(Some(vec![file("p", "1", 0o440)])),
-            ),
+        let both_keys = || Some(vec![file("a", "1", 0o644), file("b", "2", 0o644)]);
+
+        let empty_dir = json!({ "name": "v", "emptyDir": {} });
+        let optional = json!({ "name": "v", "configMap": { "name": "no", "optional": true } });
+        let config_map = json!({ "name": "v", "configMap": { "name": "map" } });
+        let secret = json!({ "name": "v", "secret": { "secretName": "secret", "defaultMode": 0o400,
+            "items": [{ "key": "b", "path": "x/y" }] } });
+        let csi = json!({ "name": "v", "csi": { "driver": "secrets.test.stellar.org",
+            "nodePublishSecretRef": { "name": "secret" } } });
+        let projected = json!({ "name": "v", "projected": { "sources": [
+            { "configMap": { "name": "map", "items": [{ "key": "a", "path": "p", "mode": 0o440 }] } },
+            { "secret": { "name": "no", "optional": true } } ] } });
+
+        for (case, volume, expected) in [
+            ("emptyDir", empty_dir, None),
+            ("missing optional ConfigMap", optional, Some(vec![])),
+            ("whole ConfigMap", config_map, both_keys()),
+            ("one key of a Secret", secret, Some(vec![file("x/y", "2", 0o400)])),
+            ("CSI driver", csi, both_keys()),
+            ("projected", projected, Some(vec![file("p", "1", 0o440)])),
         ] {
-            assert_eq!(content(&volume), expected, "{volume}");
+            assert_eq!(content(&volume), Ok(expected), "{case}");
+        }
+    }
+
+    #[test]
+    fn volume_fails_when_its_config_map_key_or_driver_is_missing() {
+        let no_config_map = json!({ "name": "v", "configMap": { "name": "no" } });
+        let no_driver = json!({ "name": "v", "csi": { "driver": "no" } });
+        let no_key = json!({ "name": "v", "configMap": { "name": "map", "items": [{ "key": "c", "path": "c" }] } });
+
+        for (case, volume, expected) in [
+            ("missing ConfigMap", no_config_map, "configmap \"no\" not found"),
+            (
+                "missing driver",
+                no_driver,
+                "driver name no not found in the list of registered CSI drivers",
+            ),
+            ("missing key", no_key, "references non-existent key: c"),
+        ] {
+            assert_eq!(content(&volume), Err(expected.to_owned()), "{case}");
         }
     }
 }
