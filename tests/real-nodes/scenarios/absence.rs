@@ -18,13 +18,13 @@ fn restart_events(network: &Network) -> String {
 ///
 /// `end_signal` ends the absence: `-KILL` restarts the container, and `-CONT` is like a partition that heals.
 async fn assert_returns_after_absence(network: &Network, ledgers: u64, end_signal: &str) {
-    let left = network.until_ledger("validator-4", 10).await;
+    let left = network.wait_for_ledger("validator-4", 10).await;
     let earlier_events = restart_events(network);
 
     // The operator would otherwise end a long absence early, as a hang.
     network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts=true");
     signal("validator-4", "-STOP");
-    let back = network.until_ledger("validator-1", left + ledgers).await;
+    let back = network.wait_for_ledger("validator-1", left + ledgers).await;
 
     signal("validator-4", end_signal);
     let started = Instant::now();
@@ -35,8 +35,8 @@ async fn assert_returns_after_absence(network: &Network, ledgers: u64, end_signa
     .await;
     network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts-");
 
-    network.until_ledger("validator-4", back).await;
-    network.until_all_vote().await;
+    network.wait_for_ledger("validator-4", back).await;
+    network.wait_until_all_vote().await;
     println!(
         "away from ledger {left} to {back}, {end_signal}: it votes after {:.0?}",
         started.elapsed()
@@ -71,7 +71,7 @@ async fn validator_votes_again_after_any_absence_and_others_keep_their_pods() {
 
     let network = Network::new(flags).await;
     network.apply();
-    network.until_all_vote().await;
+    network.wait_until_all_vote().await;
     let get_other_pods = "get pods validator-1-0 validator-2-0 validator-3-0 -o jsonpath={..metadata.uid}";
     let other_pods = network.kubectl(get_other_pods);
 
@@ -91,13 +91,13 @@ async fn suspend_rpc(network: &Network, name: &str, first_ledger: u64) {
     };
     let rpc = Rpc::new(network, name);
 
-    let left = network.until_ledger("validator-1", first_ledger).await;
+    let left = network.wait_for_ledger("validator-1", first_ledger).await;
     set_suspended(true);
-    let back = network.until_ledger("validator-1", left + 150).await;
+    let back = network.wait_for_ledger("validator-1", left + 150).await;
     set_suspended(false);
 
     let started = Instant::now();
-    network.until_condition(name, "Ready", "PodsReady").await;
+    network.wait_for_condition(name, "Ready", "PodsReady").await;
     wait_for(&format!("{name} to serve"), LONG, async || {
         rpc.latest_ledger().await.filter(|ledger| *ledger > back)
     })
@@ -131,7 +131,7 @@ async fn rpc_returns_to_service_after_missing_150_ledgers() {
     Rpc::new(&network, "rpc").pay(1).await;
 
     // A distance of 21 spreads the departures over checkpoints of 64 ledgers, and also over those of 8.
-    let now = network.until_ledger("validator-1", 1).await;
+    let now = network.wait_for_ledger("validator-1", 1).await;
     let departures = names.into_iter().zip([now, now + 21, now + 42]);
     join_all(departures.map(|(name, ledger)| suspend_rpc(&network, name, ledger))).await;
 

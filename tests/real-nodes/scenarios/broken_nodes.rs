@@ -7,7 +7,7 @@ use std::process::Command;
 
 use test_kit::{FOUR, UserManagedNodes};
 
-use crate::fixtures::{at_rest, generated};
+use crate::fixtures::{create_network, wait_for_rollout};
 use crate::hashes::Hashes;
 use crate::network::{Network, signal};
 
@@ -17,12 +17,12 @@ async fn repair(nodes: &UserManagedNodes, name: &str, command: &str, network_siz
     pods.retain(|pod, _| *pod == format!("{name}-0"));
 
     nodes.kubectl(command, "").expect_success(command);
-    at_rest(nodes, network_size, &pods).await;
+    wait_for_rollout(nodes, network_size, &pods).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_machine_is_reported_and_a_taint_moves_its_validator() {
-    let (network, nodes) = generated("--validators=4", 4).await;
+    let (network, nodes) = create_network("--validators=4", 4).await;
     let mut hashes = Hashes::default();
     hashes.wait_for_agreement(&network).await;
     let pods = nodes.pods();
@@ -36,7 +36,7 @@ async fn lost_machine_is_reported_and_a_taint_moves_its_validator() {
     let number = machine.strip_prefix("node-").unwrap();
     assert!(Command::new("power-off").arg(number).status().unwrap().success());
 
-    let message = network.until_condition(name, "Voting", "A machine is lost").await;
+    let message = network.wait_for_condition(name, "Voting", "A machine is lost").await;
     assert!(message.contains(&format!("machine {machine} may be unreachable")));
     assert_eq!(nodes.rows()[name]["status"], "MachineUnreachable");
     assert_eq!(nodes.pods(), pods);
@@ -85,7 +85,7 @@ async fn crash_with_corrupt_data(network: &Network, name: &str, corrupt: fn(&Pat
     corrupt(&volume);
     signal(name, "-KILL");
 
-    network.until_condition(name, "Voting", "is corrupt").await;
+    network.wait_for_condition(name, "Voting", "is corrupt").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,7 +93,7 @@ async fn corrupt_data_is_wiped_by_the_suggested_command() {
     if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
         return println!("skipped: corrupt data: set STELLAR_CORE_IMAGE");
     }
-    let (network, nodes) = generated("--throwaway", 4).await;
+    let (network, nodes) = create_network("--throwaway", 4).await;
     let mut hashes = Hashes::default();
     hashes.wait_for_agreement(&network).await;
     let pods = nodes.pods();
@@ -116,15 +116,15 @@ async fn corrupt_data_is_wiped_by_the_suggested_command() {
 async fn network_of_three_halts_on_corrupt_data_and_resumes_after_a_wipe() {
     let names = ["validator-1", "validator-2", "validator-3"];
     let broken = names[0];
-    let (network, nodes) = generated("--throwaway --validators=3", names.len()).await;
+    let (network, nodes) = create_network("--throwaway --validators=3", names.len()).await;
     // An empty volume can catch up only after the first checkpoint.
-    network.until_ledger(broken, 20).await;
+    network.wait_for_ledger(broken, 20).await;
     let mut hashes = Hashes::default();
     let ledger_before = hashes.wait_for_agreement_of(&network, names).await;
 
     crash_with_corrupt_data(&network, broken, overwrite_database).await;
-    network.until_condition("validator-2", "Ledger", "Halted").await;
-    let advice = network.until_condition(broken, "Voting", "Keep the volume").await;
+    network.wait_for_condition("validator-2", "Ledger", "Halted").await;
+    let advice = network.wait_for_condition(broken, "Voting", "Keep the volume").await;
     assert!(advice.contains(r#"follow "Corrupt data""#), "{advice}");
 
     let wipe = format!("delete pvc/data-{broken}-0 pod/{broken}-0");

@@ -22,16 +22,16 @@ pub(crate) async fn wait_for_first_replaced(nodes: &UserManagedNodes, pods: &BTr
 
 /// Creates a network with `stellar-operator init FLAGS`, so that the operator generates its quorum sets. Waits until
 /// its `count` validators vote.
-pub(crate) async fn generated(flags: &str, count: usize) -> (Network, UserManagedNodes) {
+pub(crate) async fn create_network(flags: &str, count: usize) -> (Network, UserManagedNodes) {
     let network = Network::new(flags).await;
     network.apply();
     let nodes = UserManagedNodes::new(&Cluster::connect(), NAMESPACE, 4);
-    at_rest(&nodes, count, &BTreeMap::new()).await;
+    wait_for_rollout(&nodes, count, &BTreeMap::new()).await;
     (network, nodes)
 }
 
 /// Waits until `count` validators vote with nothing left to roll out, and all `old_pods` have been replaced.
-pub(crate) async fn at_rest(nodes: &UserManagedNodes, count: usize, old_pods: &BTreeMap<String, String>) {
+pub(crate) async fn wait_for_rollout(nodes: &UserManagedNodes, count: usize, old_pods: &BTreeMap<String, String>) {
     let mut last_reasons = String::new();
     wait_for(&format!("{count} validators at rest"), LONG, async || {
         tokio::time::sleep(Duration::from_secs(3)).await;

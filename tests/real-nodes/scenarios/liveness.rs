@@ -16,7 +16,7 @@ type Hang = (&'static str, &'static str, &'static str);
 
 async fn network_with_servers() -> Network {
     let network = Network::with_servers("--throwaway --validators 1 --horizon").await;
-    network.directory("apply");
+    network.apply();
     assert!(network.run("wait").0);
     network
 }
@@ -89,7 +89,7 @@ async fn database_outage_is_named_and_restarts_nothing() {
 
     network.kubectl("scale statefulset/horizon-pgsql --replicas 0");
     network
-        .until_condition("horizon", "StorageHealthy", "DatabaseUnusable")
+        .wait_for_condition("horizon", "StorageHealthy", "DatabaseUnusable")
         .await;
     sleep(OUTAGE).await;
 

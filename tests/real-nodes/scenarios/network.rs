@@ -176,7 +176,7 @@ impl Network {
     }
 
     /// Waits until a validator has reached `ledger`, and returns its newest ledger.
-    pub(crate) async fn until_ledger(&self, name: &str, ledger: u64) -> u64 {
+    pub(crate) async fn wait_for_ledger(&self, name: &str, ledger: u64) -> u64 {
         wait_for(&format!("{name} to reach ledger {ledger}"), 3 * LONG, async || {
             let newest = self.ledger(name)["num"].as_u64().unwrap_or_default();
             // No network closes more than one ledger per second.
@@ -187,7 +187,7 @@ impl Network {
     }
 
     /// Waits until the reason or message of a node's condition contains `words`, and returns both.
-    pub(crate) async fn until_condition(&self, name: &str, condition: &str, words: &str) -> String {
+    pub(crate) async fn wait_for_condition(&self, name: &str, condition: &str, words: &str) -> String {
         let fields = format!("{{.status.conditions[?(@.type=='{condition}')]['reason','message']}}");
         let mut last_text = String::new();
         wait_for(&format!("{condition} of {name} to say {words}"), LONG, async || {
@@ -218,7 +218,7 @@ impl Network {
         containers
     }
 
-    pub(crate) async fn until_all_vote(&self) {
+    pub(crate) async fn wait_until_all_vote(&self) {
         self.wait_for_four_statuses(r#"conditions[?(@.type=="Voting")].status"#, |status| status == "True")
             .await;
     }

@@ -87,7 +87,7 @@ async fn random_faults_cause_no_fork_and_lose_no_payment() {
         fault.inject(&network, name).await;
 
         println!("  all four have ledger {}", hashes.wait_for_agreement(&network).await);
-        network.until_all_vote().await;
+        network.wait_until_all_vote().await;
         network.run_checked("wait --timeout=7m");
     }
 

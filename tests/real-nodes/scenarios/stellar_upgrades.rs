@@ -10,7 +10,7 @@ use test_kit::{Cluster, UserManagedNodes, wait_for};
 
 use crate::NAMESPACE;
 use crate::client::Rpc;
-use crate::fixtures::at_rest;
+use crate::fixtures::wait_for_rollout;
 use crate::hashes::Hashes;
 use crate::network::{LONG, Network, version};
 
@@ -55,7 +55,7 @@ fn edit_versions(network: &Network, from: &Release, to: &Release) {
 async fn start(network: &Network, validators: usize) -> (UserManagedNodes, Rpc) {
     network.apply();
     let nodes = UserManagedNodes::new(&Cluster::connect(), NAMESPACE, validators);
-    at_rest(&nodes, validators, &BTreeMap::new()).await;
+    wait_for_rollout(&nodes, validators, &BTreeMap::new()).await;
     (nodes, Rpc::new(network, "rpc"))
 }
 
@@ -67,7 +67,7 @@ async fn roll_out(network: &Network, nodes: &UserManagedNodes) {
     let output = network.try_apply();
     assert!(output.success && !output.stderr.contains("new volume"), "{output:?}");
     print!("{}", output.stderr);
-    at_rest(nodes, pods.len(), &pods).await;
+    wait_for_rollout(nodes, pods.len(), &pods).await;
 }
 
 /// Waits for the protocol of `release`, and checks that all pods are Ready with that release by then.
@@ -177,9 +177,9 @@ async fn bad_images_before_and_after_the_protocol_vote_can_be_repaired() {
     edit_versions(&network, &old, &new);
     network.edit("kustomization.yaml", "stellar/stellar-rpc", "localhost/no-such-image");
     roll_out(&network, &nodes).await;
-    network.until_condition("validator-1", "Upgraded", "rpc").await;
-    let now = network.until_ledger("validator-1", 1).await;
-    network.until_ledger("validator-1", now + 60).await;
+    network.wait_for_condition("validator-1", "Upgraded", "rpc").await;
+    let now = network.wait_for_ledger("validator-1", 1).await;
+    network.wait_for_ledger("validator-1", now + 60).await;
     assert_eq!(network.ledger("validator-1")["version"], old.protocol());
 
     edit_versions(&network, &new, &old);
@@ -208,7 +208,7 @@ async fn bad_images_before_and_after_the_protocol_vote_can_be_repaired() {
     println!("== with another image, the old release is accepted, and its crash is explained");
     let patch = serde_json::json!({ "spec": { "image": "docker.io/stellar/stellar-core", "version": old.core } });
     network.kubectl(&format!("patch stellarnode validator-1 --type merge -p {patch}"));
-    network.until_condition("validator-1", "Voting", "too old").await;
+    network.wait_for_condition("validator-1", "Voting", "too old").await;
     let (_, peers) = network.run("peers");
     assert!(peers.contains("ReleaseTooOld") && peers.contains("spec.version"));
     assert!(!peers.contains("stellar-operator recover"));

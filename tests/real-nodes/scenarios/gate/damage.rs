@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use test_kit::{UserManagedNodes, wait_for};
 use tokio::time::sleep;
 
-use super::stellar_nodes::{at_rest, generated, good_change, patch_all};
-use super::{HOLD_SECONDS, closes_ledgers, last_ledger};
+use super::{HOLD_SECONDS, assert_closes_ledgers, last_ledger};
 use crate::firewall::Firewall;
+use crate::fixtures::{create_network, good_change, patch_all, wait_for_rollout};
 use crate::network::{LONG, Network, signal};
 
 /// Longer than the wait for a repair's first vote, and than the wait for a pod that cannot start.
@@ -26,13 +26,13 @@ fn changed_pods(network: &Network) -> Vec<String> {
 }
 
 /// Waits until `count` pods have `good_change`, and the network is idle.
-async fn wait_for_change(network: &Network, guests: &UserManagedNodes, count: usize) {
+async fn wait_for_change(network: &Network, nodes: &UserManagedNodes, count: usize) {
     wait_for(&format!("{count} changed pods"), 3 * LONG, async || {
         sleep(Duration::from_secs(3)).await;
         (changed_pods(network).len() == count).then_some(())
     })
     .await;
-    at_rest(guests, count, &BTreeMap::new()).await;
+    wait_for_rollout(nodes, count, &BTreeMap::new()).await;
 }
 
 /// Waits until `count` pods are Ready, and `jsonpath` yields `value` for each of them.
@@ -51,67 +51,67 @@ async fn wait_for_ready_pods(network: &Network, count: usize, jsonpath: &str, va
 }
 
 /// Makes all validators depend on a new ConfigMap, in place of any other.
-fn use_config_map(network: &Network, guests: &UserManagedNodes, name: &str) {
+fn use_config_map(network: &Network, nodes: &UserManagedNodes, name: &str) {
     network.kubectl(&format!("create configmap {name} --from-literal key=value"));
 
     let mut env: Vec<Value> =
         serde_json::from_str(&network.kubectl("get stellarnode validator-1 -o jsonpath={.spec.env}")).unwrap();
     env.retain(|variable| variable["name"] != "SETTING");
     env.push(json!({ "name": "SETTING", "valueFrom": { "configMapKeyRef": { "name": name, "key": "key" } } }));
-    patch_all(guests, &json!({ "env": env }));
+    patch_all(nodes, &json!({ "env": env }));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_pvc_blocks_a_rollout_and_its_runbook_keeps_the_ledger() {
-    let (network, guests) = generated("--validators 1", 1).await;
+    let (network, nodes) = create_network("--validators 1", 1).await;
     let bound_volume = || network.kubectl("get pvc data-validator-1-0 -o jsonpath={.spec.volumeName}");
     let volume = bound_volume();
     let delete_policy = r#"{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}"#;
     network.kubectl(&format!("patch pv {volume} -p {delete_policy}"));
-    let pods = guests.pods();
+    let pods = nodes.pods();
 
     network.kubectl("delete pvc --all --wait=false");
     network
-        .until_condition("validator-1", "StorageHealthy", "PvcDeleted")
+        .wait_for_condition("validator-1", "StorageHealthy", "PvcDeleted")
         .await;
-    patch_all(&guests, &good_change());
+    patch_all(&nodes, &good_change());
     sleep(Duration::from_secs(HOLD_SECONDS)).await;
 
     assert!(!network.run("peers --check").0);
-    assert_eq!(guests.pods(), pods);
+    assert_eq!(nodes.pods(), pods);
 
-    let ledger_before = last_ledger(&guests, "validator-1", "num").unwrap();
+    let ledger_before = last_ledger(&nodes, "validator-1", "num").unwrap();
     network.follow_runbook("operations.md", "#### A PVC is being deleted");
     // No other validator can vouch for the volume, so the user confirms its ledger.
-    network.until_condition("validator-1", "Ledger", "To confirm").await;
+    network.wait_for_condition("validator-1", "Ledger", "To confirm").await;
     assert!(network.run("recover --yes").0);
 
-    wait_for_change(&network, &guests, 1).await;
+    wait_for_change(&network, &nodes, 1).await;
     assert_eq!(bound_volume(), volume);
-    assert!(last_ledger(&guests, "validator-1", "num").unwrap() > ledger_before);
+    assert!(last_ledger(&nodes, "validator-1", "num").unwrap() > ledger_before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removal_with_a_replaced_config_map_needs_no_manual_step() {
     const CONFIG_MAP: &str = r#"{.spec.containers[0].env[?(@.name=="SETTING")].valueFrom.configMapKeyRef.name}"#;
-    let (network, guests) = generated("--validators 4", 4).await;
-    use_config_map(&network, &guests, "a");
+    let (network, nodes) = create_network("--validators 4", 4).await;
+    use_config_map(&network, &nodes, "a");
     wait_for_ready_pods(&network, 4, CONFIG_MAP, "a").await;
 
-    use_config_map(&network, &guests, "b");
+    use_config_map(&network, &nodes, "b");
     network.kubectl("delete configmap/a stellarnode/validator-4");
 
     wait_for_ready_pods(&network, 3, CONFIG_MAP, "b").await;
-    at_rest(&guests, 3, &BTreeMap::new()).await;
-    closes_ledgers(&guests, "validator-1", 5).await;
+    wait_for_rollout(&nodes, 3, &BTreeMap::new()).await;
+    assert_closes_ledgers(&nodes, "validator-1", 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn change_just_after_an_eviction_goes_on_trial() {
-    let (network, guests) = generated("--validators 4", 4).await;
+    let (network, nodes) = create_network("--validators 4", 4).await;
 
     network.kubectl("delete pod validator-1-0 --wait=false");
-    patch_all(&guests, &good_change());
+    patch_all(&nodes, &good_change());
     wait_for_ready_pods(&network, 1, r"{.metadata.annotations.example\.org/build}", "2").await;
     sleep(Duration::from_secs(10)).await;
     signal("validator-1", "-STOP");
@@ -119,60 +119,62 @@ async fn change_just_after_an_eviction_goes_on_trial() {
 
     network.run("peers");
     assert_eq!(changed_pods(&network), ["validator-1-0"]);
-    closes_ledgers(&guests, "validator-2", 5).await;
+    assert_closes_ledgers(&nodes, "validator-2", 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn halt_releases_no_waiting_change() {
-    let (network, guests) = generated("--validators 4", 4).await;
+    let (network, nodes) = create_network("--validators 4", 4).await;
     let first_cut = Firewall::peer_port("validator-1");
-    network.until_condition("validator-1", "Ready", "PodNotReady").await;
-    patch_all(&guests, &good_change());
+    network.wait_for_condition("validator-1", "Ready", "PodNotReady").await;
+    patch_all(&nodes, &good_change());
     sleep(Duration::from_secs(HOLD_SECONDS)).await;
 
     let second_cut = Firewall::peer_port("validator-2");
-    network.until_condition("validator-3", "Ready", "PodNotReady").await;
+    network.wait_for_condition("validator-3", "Ready", "PodNotReady").await;
     sleep(OBSERVATION).await;
 
     network.run("peers");
     assert_eq!(changed_pods(&network), ["validator-1-0"]);
 
     drop((first_cut, second_cut));
-    wait_for_change(&network, &guests, 4).await;
+    wait_for_change(&network, &nodes, 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hang_is_restarted_beside_a_validator_that_cannot_start() {
-    let (network, guests) = generated("--validators 4", 4).await;
+    let (network, nodes) = create_network("--validators 4", 4).await;
     let secret = network.kubectl("get stellarnode validator-1 -o jsonpath={.spec.validatorConfig.seedSecretRef}");
     network.kubectl(&format!("delete secret/{secret} pod/validator-1-0"));
-    network.until_condition("validator-1", "PodBlocked", "not found").await;
-    patch_all(&guests, &good_change());
+    network
+        .wait_for_condition("validator-1", "PodBlocked", "not found")
+        .await;
+    patch_all(&nodes, &good_change());
     sleep(Duration::from_secs(HOLD_SECONDS)).await;
-    let pods = guests.pods();
+    let pods = nodes.pods();
 
     signal("validator-2", "-STOP");
     network
-        .until_condition("validator-2", "CoreResponsive", "CoreHung")
+        .wait_for_condition("validator-2", "CoreResponsive", "CoreHung")
         .await;
     network.run("peers");
-    network.until_condition("validator-2", "Voting", "PodReady").await;
+    network.wait_for_condition("validator-2", "Voting", "PodReady").await;
 
-    closes_ledgers(&guests, "validator-3", 10).await;
-    assert_eq!(guests.replaced(&pods), ["validator-2-0"]);
+    assert_closes_ledgers(&nodes, "validator-3", 10).await;
+    assert_eq!(nodes.replaced(&pods), ["validator-2-0"]);
     assert_eq!(changed_pods(&network), ["validator-1-0"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replacement_with_a_change_needs_no_manual_step() {
-    let (network, guests) = generated("--validators 4", 4).await;
+    let (network, nodes) = create_network("--validators 4", 4).await;
 
     assert!(network.run("init own --add-validator").0);
-    network.directory("apply");
+    network.apply();
     network.kubectl("delete stellarnode validator-4 --wait=false");
-    patch_all(&guests, &good_change());
+    patch_all(&nodes, &good_change());
 
-    wait_for_change(&network, &guests, 4).await;
-    closes_ledgers(&guests, "validator-5", 5).await;
+    wait_for_change(&network, &nodes, 4).await;
+    assert_closes_ledgers(&nodes, "validator-5", 5).await;
     network.kubectl("wait pdb/stellar-peers --for=jsonpath={.status.disruptionsAllowed}=1 --timeout=2m");
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use serde_json::json;
 use test_kit::wait_for;
 
-use super::{HOLD_SECONDS, closes_ledgers};
-use crate::fixtures::{at_rest, generated, good_change, patch_all};
+use super::{HOLD_SECONDS, assert_closes_ledgers};
+use crate::fixtures::{create_network, good_change, patch_all, wait_for_rollout};
 use crate::network::{LONG, signal};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rollout_stops_when_the_first_changed_validator_hangs_after_ten_seconds() {
-    let (network, nodes) = generated("--validators 3", 3).await;
+    let (network, nodes) = create_network("--validators 3", 3).await;
     let mut pods = nodes.pods();
 
     patch_all(&nodes, &good_change());
@@ -33,13 +33,13 @@ async fn rollout_stops_when_the_first_changed_validator_hangs_after_ten_seconds(
     // Reverting the change replaces the hung pod.
     patch_all(&nodes, &json!({ "podAnnotations": { "example.org/build": null } }));
     pods.retain(|name, _| name == "validator-1-0");
-    at_rest(&nodes, 3, &pods).await;
-    closes_ledgers(&nodes, "validator-1", 5).await;
+    wait_for_rollout(&nodes, 3, &pods).await;
+    assert_closes_ledgers(&nodes, "validator-1", 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hung_validator_is_reported_then_restarted_and_the_network_resumes() {
-    let (_network, nodes) = generated("--validators 3", 3).await;
+    let (_network, nodes) = create_network("--validators 3", 3).await;
     let pods = nodes.pods();
     let mut hung_pod = pods.clone();
     hung_pod.retain(|name, _| name == "validator-2-0");
@@ -50,7 +50,7 @@ async fn hung_validator_is_reported_then_restarted_and_the_network_resumes() {
     println!("{status}");
     assert!(status.contains("CoreHung") && nodes.replaced(&pods).is_empty());
 
-    at_rest(&nodes, 3, &hung_pod).await;
+    wait_for_rollout(&nodes, 3, &hung_pod).await;
     assert_eq!(nodes.replaced(&pods), ["validator-2-0"]);
-    closes_ledgers(&nodes, "validator-2", 5).await;
+    assert_closes_ledgers(&nodes, "validator-2", 5).await;
 }

@@ -9,7 +9,7 @@ mod hangs;
 mod membership;
 mod neighbours;
 mod releases;
-pub(crate) mod stellar_nodes;
+mod stellar_nodes;
 mod timings;
 
 use std::time::Duration;
@@ -28,7 +28,7 @@ fn last_ledger(nodes: &UserManagedNodes, name: &str, field: &str) -> Option<u64>
 }
 
 /// Waits until this validator has closed ledgers for so many seconds.
-async fn closes_ledgers(nodes: &UserManagedNodes, name: &str, seconds: u64) {
+async fn assert_closes_ledgers(nodes: &UserManagedNodes, name: &str, seconds: u64) {
     let mut first_close_time = None;
     wait_for(&format!("ledgers of {name}"), DEFAULT_TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(3)).await;

@@ -7,7 +7,7 @@ use serde_json::json;
 use test_kit::{Cluster, UserManagedNodes, wait_for};
 
 use super::closes_ledgers;
-use crate::fixtures::{at_rest, patch_spec};
+use crate::fixtures::{patch_spec, wait_for_rollout};
 use crate::install_overlay;
 use crate::network::{LONG, Network};
 
@@ -20,7 +20,7 @@ async fn start_single_validator(cluster: &Cluster, namespace: &'static str) -> (
     network.apply();
 
     let nodes = UserManagedNodes::new(cluster, namespace, 1);
-    at_rest(&nodes, 1, &BTreeMap::new()).await;
+    wait_for_rollout(&nodes, 1, &BTreeMap::new()).await;
     (network, nodes)
 }
 
@@ -34,7 +34,7 @@ async fn bad_image_in_one_namespace_does_not_block_a_restart_in_another() {
 
     patch_spec(&broken, "validator-1", &json!({ "image": "localhost/no-such-image" }));
     broken_network
-        .until_condition("validator-1", "PodBlocked", "Image")
+        .wait_for_condition("validator-1", "PodBlocked", "Image")
         .await;
 
     let pods = healthy.pods();
@@ -46,11 +46,11 @@ async fn bad_image_in_one_namespace_does_not_block_a_restart_in_another() {
     })
     .await;
     println!("the restart began after {:.0?}", started.elapsed());
-    at_rest(&healthy, 1, &pods).await;
-    closes_ledgers(&healthy, "validator-1", 5).await;
+    wait_for_rollout(&healthy, 1, &pods).await;
+    assert_closes_ledgers(&healthy, "validator-1", 5).await;
 
     // Applying the original manifests repairs the broken validator.
     let pods = broken.pods();
     broken_network.apply();
-    at_rest(&broken, 1, &pods).await;
+    wait_for_rollout(&broken, 1, &pods).await;
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, Release, UserManagedNodes, wait_for};
 
-use super::{HOLD_SECONDS, closes_ledgers, last_ledger};
+use super::{HOLD_SECONDS, assert_closes_ledgers, last_ledger};
 use crate::fixtures::{protected_release, wait_for_first_replaced, wait_until_ready};
 use crate::{NAMESPACE, install};
 
@@ -56,7 +56,7 @@ async fn scaling_a_broken_validator_to_zero_does_not_spread_its_bad_config() {
     nodes
         .wait_for_suggested_command(&other, "let that validator vote again")
         .await;
-    closes_ledgers(&nodes, &other, HOLD_SECONDS).await;
+    assert_closes_ledgers(&nodes, &other, HOLD_SECONDS).await;
     assert_eq!(nodes.replaced(&pods).len(), 1);
     assert!(!nodes.can_evict(&format!("{other}-0")));
 
@@ -74,7 +74,7 @@ async fn advice_to_delete_a_protected_pod_warns_of_a_halt_if_another_crashed() {
 
     apply_all(&nodes, &releases, |release| release.with_config("NO_SUCH_KEY", true));
     let [broken, other] = wait_for_first_restart(&nodes, &pods).await;
-    closes_ledgers(&nodes, &other, HOLD_SECONDS).await;
+    assert_closes_ledgers(&nodes, &other, HOLD_SECONDS).await;
     println!("{}", nodes.run("peers"));
 
     for (name, row) in nodes.rows() {
@@ -91,7 +91,7 @@ async fn advice_to_delete_a_protected_pod_warns_of_a_halt_if_another_crashed() {
     apply_all(&nodes, &releases, Release::clone);
     wait_until_ready(&nodes, "the rollback");
     assert_eq!(nodes.replaced(&pods), [format!("{broken}-0")]);
-    closes_ledgers(&nodes, &broken, 5).await;
+    assert_closes_ledgers(&nodes, &broken, 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,7 +100,7 @@ async fn stopped_validator_without_the_label_blocks_upgrades_and_drains() {
     let (joined, outside) = releases.split_at(3);
     apply_all(&nodes, joined, Release::clone);
     apply_all(&nodes, outside, Release::without_join_label);
-    closes_ledgers(&nodes, "core-4", 10).await;
+    assert_closes_ledgers(&nodes, "core-4", 10).await;
     wait_for("an open budget", DEFAULT_TIMEOUT, async || {
         nodes.can_evict("core-1-0").then_some(())
     })
@@ -119,7 +119,7 @@ async fn stopped_validator_without_the_label_blocks_upgrades_and_drains() {
     nodes
         .wait_for_suggested_command("core-1", "Bring that validator back")
         .await;
-    closes_ledgers(&nodes, "core-1", HOLD_SECONDS).await;
+    assert_closes_ledgers(&nodes, "core-1", HOLD_SECONDS).await;
     assert_eq!(nodes.pods(), pods);
 
     apply_all(&nodes, outside, Release::without_join_label);
@@ -142,7 +142,7 @@ async fn validator_that_lags_blocks_the_restart_of_another() {
             .with_config("ARTIFICIALLY_DELAY_LEDGER_CLOSE_FOR_TESTING", 9000)
     });
     wait_for("core-4 to be seven ledgers behind", DEFAULT_TIMEOUT, async || {
-        closes_ledgers(&nodes, "core-1", 5).await;
+        assert_closes_ledgers(&nodes, "core-1", 5).await;
         (last_ledger(&nodes, "core-4", "num")? + 7 <= last_ledger(&nodes, "core-1", "num")?).then_some(())
     })
     .await;
@@ -150,7 +150,7 @@ async fn validator_that_lags_blocks_the_restart_of_another() {
     let pods = nodes.pods();
     nodes.run("restart core-1");
     nodes.wait_for_suggested_command("core-1", "core-4").await;
-    closes_ledgers(&nodes, "core-1", HOLD_SECONDS).await;
+    assert_closes_ledgers(&nodes, "core-1", HOLD_SECONDS).await;
     println!("{}", nodes.run("peers --live"));
     assert_eq!(nodes.rows()["core-4"]["ready"], false);
     assert_eq!(nodes.pods(), pods);
@@ -175,7 +175,7 @@ async fn pod_without_a_pvc_is_replaced_only_after_the_user_accepts_the_loss() {
             &single_validator.without_join_label().manifests_without_pvc(&nodes),
         )
         .expect_success("a StatefulSet without a PVC");
-    closes_ledgers(&nodes, "core-1", 5).await;
+    assert_closes_ledgers(&nodes, "core-1", 5).await;
 
     // A protected StatefulSet with a PVC adopts the pod, whose ledger is still on an `emptyDir`.
     let pods = nodes.pods();
@@ -184,7 +184,7 @@ async fn pod_without_a_pvc_is_replaced_only_after_the_user_accepts_the_loss() {
         .expect_success("orphaning the pod");
     apply_all(&nodes, &[single_validator], Release::clone);
     let acceptance = nodes.wait_for_suggested_command("core-1", "To accept the loss").await;
-    closes_ledgers(&nodes, "core-1", HOLD_SECONDS).await;
+    assert_closes_ledgers(&nodes, "core-1", HOLD_SECONDS).await;
     assert_eq!(nodes.pods(), pods);
 
     nodes.kubectl(&acceptance, "").expect_success("accepting the loss");
@@ -201,7 +201,7 @@ async fn bad_config_added_with_the_join_label_reaches_only_one_validator() {
     let (nodes, releases) = four_releases().await;
     apply_all(&nodes, &releases, Release::without_join_label);
     for release in &releases {
-        closes_ledgers(&nodes, &release.name, 0).await;
+        assert_closes_ledgers(&nodes, &release.name, 0).await;
     }
     let pods = nodes.pods();
 
@@ -212,7 +212,7 @@ async fn bad_config_added_with_the_join_label_reaches_only_one_validator() {
     let [watcher, other] = wait_for_first_restart(&nodes, &pods).await;
 
     nodes.wait_for_suggested_command(&watcher, "Roll the change back").await;
-    closes_ledgers(&nodes, &other, HOLD_SECONDS).await;
+    assert_closes_ledgers(&nodes, &other, HOLD_SECONDS).await;
     assert_eq!(nodes.replaced(&pods).len(), 1);
 
     apply_all(&nodes, &releases, Release::without_join_label);

@@ -6,9 +6,8 @@ use std::time::Instant;
 use serde_json::json;
 use test_kit::UserManagedNodes;
 
-use super::{HOLD_SECONDS, closes_ledgers};
-pub(crate) use crate::fixtures::{at_rest, generated, good_change, patch_all};
-use crate::fixtures::{patch_spec, wait_for_first_replaced};
+use super::{HOLD_SECONDS, assert_closes_ledgers};
+use crate::fixtures::{create_network, good_change, patch_all, patch_spec, wait_for_first_replaced, wait_for_rollout};
 use crate::network::version;
 use crate::{NAMESPACE, install};
 
@@ -27,7 +26,7 @@ async fn network_with_written_sets(count: usize) -> UserManagedNodes {
             .kubectl("apply -f -", &format!("{}\n{node}", nodes.keys.secret(number)))
             .expect_success("a validator");
     }
-    at_rest(&nodes, count, &BTreeMap::new()).await;
+    wait_for_rollout(&nodes, count, &BTreeMap::new()).await;
     nodes
 }
 
@@ -51,14 +50,14 @@ async fn assert_removal_does_not_spread_bad_image(nodes: &UserManagedNodes, remo
     } else {
         "validator-1"
     };
-    closes_ledgers(nodes, other, 10).await;
+    assert_closes_ledgers(nodes, other, 10).await;
     assert_eq!(validators_with_bad_image(nodes), [stuck]);
 
     remove(stuck);
     let approval = nodes
         .wait_for_suggested_command(other, "let that validator vote again")
         .await;
-    closes_ledgers(nodes, other, HOLD_SECONDS).await;
+    assert_closes_ledgers(nodes, other, HOLD_SECONDS).await;
     println!("{}", nodes.run("peers"));
     assert!(validators_with_bad_image(nodes).iter().all(|name| name == stuck));
     approval
@@ -66,7 +65,7 @@ async fn assert_removal_does_not_spread_bad_image(nodes: &UserManagedNodes, remo
 
 #[tokio::test(flavor = "multi_thread")]
 async fn suspending_a_stuck_validator_does_not_spread_its_bad_image() {
-    let (_network, nodes) = generated("--throwaway", 4).await;
+    let (_network, nodes) = create_network("--throwaway", 4).await;
 
     assert_removal_does_not_spread_bad_image(&nodes, |stuck| patch_spec(&nodes, stuck, &json!({ "suspended": true })))
         .await;
@@ -74,27 +73,27 @@ async fn suspending_a_stuck_validator_does_not_spread_its_bad_image() {
     // A corrected spec reaches all four.
     let pods = nodes.pods();
     patch_all(&nodes, &good_change());
-    at_rest(&nodes, 4, &pods).await;
+    wait_for_rollout(&nodes, 4, &pods).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_a_stuck_validator_of_five_does_not_spread_its_bad_image() {
-    let (network, nodes) = generated("--throwaway", 4).await;
+    let (network, nodes) = create_network("--throwaway", 4).await;
     let pods = nodes.pods();
     network.run_checked("init own --add-validator");
     network.apply();
-    at_rest(&nodes, 5, &pods).await;
+    wait_for_rollout(&nodes, 5, &pods).await;
 
     let delete = |stuck: &str| _ = network.kubectl(&format!("delete stellarnode {stuck}"));
     let approval = assert_removal_does_not_spread_bad_image(&nodes, delete).await;
 
     // After a revert, a good change reaches the remaining four.
     patch_all(&nodes, &json!({ "version": version("core") }));
-    at_rest(&nodes, 4, &BTreeMap::new()).await;
+    wait_for_rollout(&nodes, 4, &BTreeMap::new()).await;
     let pods = nodes.pods();
     patch_all(&nodes, &good_change());
     nodes.kubectl(&approval, "").expect_success("the approval");
-    at_rest(&nodes, 4, &pods).await;
+    wait_for_rollout(&nodes, 4, &pods).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,8 +103,8 @@ async fn suspending_one_of_four_validators_restarts_the_others() {
 
     patch_spec(&nodes, "validator-4", &json!({ "suspended": true }));
 
-    at_rest(&nodes, 3, &pods).await;
-    closes_ledgers(&nodes, "validator-1", 5).await;
+    wait_for_rollout(&nodes, 3, &pods).await;
+    assert_closes_ledgers(&nodes, "validator-1", 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,20 +120,20 @@ async fn removing_an_absent_validator_from_written_quorum_sets_rolls_out() {
         &json!({ "validatorConfig": { "quorumSet": set, "coreConfig": "UNSAFE_QUORUM=true" } }),
     );
 
-    at_rest(&nodes, 3, &pods).await;
-    closes_ledgers(&nodes, "validator-1", 5).await;
+    wait_for_rollout(&nodes, 3, &pods).await;
+    assert_closes_ledgers(&nodes, "validator-1", 5).await;
 }
 
 async fn assert_upgrade_completes(count: usize) {
-    let (_network, nodes) = generated(&format!("--validators {count}"), count).await;
+    let (_network, nodes) = create_network(&format!("--validators {count}"), count).await;
     let pods = nodes.pods();
     let started = Instant::now();
 
     patch_all(&nodes, &good_change());
 
-    at_rest(&nodes, count, &pods).await;
+    wait_for_rollout(&nodes, count, &pods).await;
     println!("the upgrade of {count} took {:.0?}", started.elapsed());
-    closes_ledgers(&nodes, "validator-1", 5).await;
+    assert_closes_ledgers(&nodes, "validator-1", 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 use test_kit::UserManagedNodes;
 
-use super::{HOLD_SECONDS, closes_ledgers};
-use crate::fixtures::{at_rest, generated, good_change, patch_all};
+use super::{HOLD_SECONDS, assert_closes_ledgers};
+use crate::fixtures::{create_network, good_change, patch_all, wait_for_rollout};
 
 /// Makes a change that must replace every pod and end with `count` validators. Returns its duration in seconds.
 #[expect(clippy::disallowed_methods, reason = "the kubelets use the real clock")]
@@ -14,9 +14,9 @@ async fn measure(nodes: &UserManagedNodes, count: usize, change: impl FnOnce()) 
     change();
 
     // The second wait covers a late restart, and lets the last slot end before the next measurement.
-    at_rest(nodes, count, &pods).await;
-    closes_ledgers(nodes, "validator-1", HOLD_SECONDS).await;
-    at_rest(nodes, count, &pods).await;
+    wait_for_rollout(nodes, count, &pods).await;
+    assert_closes_ledgers(nodes, "validator-1", HOLD_SECONDS).await;
+    wait_for_rollout(nodes, count, &pods).await;
 
     let field = "{.items[*].status.conditions[?(@.type=='Ready')].lastTransitionTime}";
     let command = format!("get pods -l app.kubernetes.io/component=validator -o jsonpath={field}");
@@ -28,8 +28,8 @@ async fn measure(nodes: &UserManagedNodes, count: usize, change: impl FnOnce()) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn measures_an_upgrade_of_four_validators_and_the_join_of_a_fifth() {
-    let (network, nodes) = generated("--throwaway", 4).await;
-    closes_ledgers(&nodes, "validator-1", HOLD_SECONDS).await;
+    let (network, nodes) = create_network("--throwaway", 4).await;
+    assert_closes_ledgers(&nodes, "validator-1", HOLD_SECONDS).await;
 
     let seconds = measure(&nodes, 4, || patch_all(&nodes, &good_change())).await;
     println!("the upgrade of four took {seconds} s");
