@@ -113,8 +113,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_stellar_core_reads_them() {
-        for good in [
+    fn hostname_or_ipv4_address_with_optional_port_is_valid() {
+        for address in [
             "10.244.0.2:11625",
             "10.244.0.2",
             "core-testnet1.stellar.org",
@@ -125,9 +125,13 @@ mod tests {
             "h:65535",
             "h:00080",
         ] {
-            assert_eq!(problem(good), None, "{good}");
+            assert_eq!(problem(address), None, "{address}");
         }
-        for bad in [
+    }
+
+    #[test]
+    fn address_with_malformed_host_or_port_is_invalid() {
+        for address in [
             "",
             ":11625",
             "h:",
@@ -147,7 +151,7 @@ mod tests {
             "ä.example",
             "h:1:2",
         ] {
-            assert!(problem(bad).is_some(), "{bad}");
+            assert!(problem(address).is_some(), "{address}");
         }
     }
 
@@ -184,26 +188,27 @@ mod tests {
     }
 
     #[test]
-    fn two_spellings_of_one_address_are_one() {
+    fn normal_form_ignores_case_trailing_dot_and_default_port() {
         assert_eq!(normal_form("Host.Example."), normal_form("host.example:11625"));
         assert_ne!(normal_form("host.example:11626"), normal_form("host.example"));
     }
 
     #[test]
-    fn a_name_is_made_absolute_and_an_address_stays() {
-        for (address, made) in [
+    fn to_absolute_adds_trailing_dot_to_hostnames_but_not_to_ips() {
+        for (case, address, expected) in [
             (
+                "name with a port",
                 "a-0.a-headless.n.svc.cluster.local:11625",
                 "a-0.a-headless.n.svc.cluster.local.:11625",
             ),
-            ("core.example", "core.example."),
-            ("core.example.:1", "core.example.:1"),
-            ("10.0.0.7:11625", "10.0.0.7:11625"),
-            ("10.0.0.7", "10.0.0.7"),
+            ("name", "core.example", "core.example."),
+            ("absolute name", "core.example.:1", "core.example.:1"),
+            ("IP with a port", "10.0.0.7:11625", "10.0.0.7:11625"),
+            ("IP", "10.0.0.7", "10.0.0.7"),
         ] {
-            assert_eq!(to_absolute(address), made);
-            assert_eq!(problem(made), None);
-            assert_eq!(normal_form(address), normal_form(made));
+            assert_eq!(to_absolute(address), expected, "{case}");
+            assert_eq!(problem(expected), None, "{case}");
+            assert_eq!(normal_form(address), normal_form(expected), "{case}");
         }
     }
 }

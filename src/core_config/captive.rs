@@ -329,28 +329,31 @@ pub fn archive_problem(url: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core_config::fixtures::assert_only_message;
 
     #[test]
-    fn of_a_key_that_only_stellar_core_knows_it_is_told() {
+    fn unlisted_keys_warns_about_key_that_horizon_and_rpc_may_refuse() {
+        let warnings = unlisted_keys("KNOWN_PEERS=['a:11625']\nPEER_PORT=11725\n[QUORUM_SET]\nVALIDATORS=['a']\n");
+
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].starts_with("KNOWN_PEERS is not in the operator's list"));
         assert_eq!(unlisted_keys(base::TESTNET_QUORUM), [""; 0]);
-        let told = unlisted_keys("KNOWN_PEERS=['a:11625']\nPEER_PORT=11725\n[QUORUM_SET]\nVALIDATORS=['a']\n");
-        assert!(
-            told.len() == 1 && told[0].starts_with("KNOWN_PEERS is not in the operator's list"),
-            "{told:?}"
-        );
     }
 
     #[test]
-    fn what_a_captive_core_may_be_given() {
-        let testnet = Network::parse("testnet");
+    fn config_with_quorum_set_and_matching_network_and_ports_is_accepted() {
         for text in [
             base::TESTNET_QUORUM,
             "NETWORK_PASSPHRASE='Test SDF Network ; September 2015'\n[QUORUM_SET]\nVALIDATORS=['a']\n",
             "PEER_PORT=11725\nHTTP_PORT=11626\n[QUORUM_SET]\nVALIDATORS=['a']\n",
         ] {
-            assert_eq!(check_captive_core(text, &testnet), [] as [&str; 0], "{text}");
+            assert_eq!(check_captive_core(text, &Network::parse("testnet")), [""; 0], "{text}");
         }
-        for (text, word) in [
+    }
+
+    #[test]
+    fn malformed_config_or_forbidden_setting_is_refused() {
+        for (text, expected) in [
             (
                 "BUCKET_DIR_PATH='a'\n[QUORUM_SET]\nVALIDATORS=['a']\n",
                 "manage their own storage",
@@ -363,105 +366,105 @@ mod tests {
             ("HTTP_PORT=11726\n[QUORUM_SET]\n", "11626"),
             ("PEERPORT=1\n[QUORUM_SET]\n", "PEERPORT"),
         ] {
-            let problems = check_captive_core(text, &testnet);
-            assert_eq!(problems.len(), 1, "{text}: {problems:?}");
-            assert!(problems[0].contains(word), "{word}: {problems:?}");
+            let problems = check_captive_core(text, &Network::parse("testnet"));
+
+            assert_only_message(text, &problems, Some(expected));
         }
     }
 
     #[test]
-    fn what_the_programs_exit_at_is_refused_and_what_never_syncs_is_told() {
+    fn fatal_settings_are_refused_and_risky_settings_get_warnings() {
         let key = "GBCCQFHZYQDVYC37WIWI7DFVI7KCSHIYMJTMNEFARJHTUK7EZ2PJZOHE";
         let entry = format!("[[VALIDATORS]]\nNAME='one'\nHOME_DOMAIN='a'\nQUALITY='LOW'\nPUBLIC_KEY='{key}'\n");
+        let full_entry = format!("{entry}ADDRESS='one'\nHISTORY='curl a/{{0}} -o {{1}}'\n");
+        let valid = format!("EMIT_CLASSIC_EVENTS=true\nUNSAFE_QUORUM=true\n{full_entry}");
         let domain = |quality: &str| format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='a'\nQUALITY='{quality}'\n");
-        let reached = format!("{entry}ADDRESS='one'\nHISTORY='curl a/{{0}} -o {{1}}'\n");
-        let sound = format!("EMIT_CLASSIC_EVENTS=true\nUNSAFE_QUORUM=true\n{reached}");
-        let in_domain = |quality: &str| sound.replace("QUALITY='LOW'\n", "") + &domain(quality);
-        let set =
-            |key: &str| format!("UNSAFE_QUORUM=true\nPREFERRED_PEERS=['a:1']\n[QUORUM_SET]\nVALIDATORS=['{key}']\n");
-        for (text, problem, warning) in [
-            (sound.clone(), "", ""),
-            (sound.replace(key, ""), "VALIDATORS \"one\": PUBLIC_KEY is missing", ""),
-            (sound.replace(key, "GABC"), "not a public key", ""),
-            (sound.replace("QUALITY='LOW'\n", ""), "no quality", ""),
-            (sound.replace("LOW", "BEST"), "use LOW, MEDIUM, HIGH or CRITICAL", ""),
-            (sound.replace("ADDRESS='one'", "ADDRESS='one:port'"), "ADDRESS", ""),
-            (format!("{sound}HISTROY='a'\n"), "has no key \"HISTROY\"", ""),
-            (format!("{sound}{entry}"), "is given twice", ""),
-            (in_domain("MEDIUM"), "", ""),
-            (in_domain("BEST"), "use LOW, MEDIUM, HIGH or CRITICAL", ""),
-            (in_domain("HIGH"), "need at least 3", ""),
-            (in_domain("LOW") + &domain("LOW"), "listed twice", ""),
-            (sound.clone() + &domain("LOW"), "here and in HOME_DOMAINS", ""),
-            (reached.clone(), "tolerates no failure", ""),
-            (
-                entry.clone(),
-                "without any validator that has an archive",
-                "names no peer",
-            ),
-            (format!("UNSAFE_QUORUM=true\nPREFERRED_PEERS=['a:1']\n{entry}"), "", ""),
-            (set(key), "", ""),
-            (set(key) + &domain("BEST"), "use LOW, MEDIUM, HIGH or CRITICAL", ""),
-            (set("GABC"), "", "not a public key"),
-            (
-                format!("DATABASE='postgresql://password=a'\n{sound}"),
-                "must be SQLite",
-                "",
-            ),
-            (
-                format!("DATABASE='sqlite3:///srv/core.db'\n{sound}"),
-                "",
-                "writable place",
-            ),
-            (format!("DATABASE='sqlite3:///data/core.db'\n{sound}"), "", ""),
-        ] {
-            let problems = check_captive_core(&text, &Network::parse("testnet")).concat();
-            let warnings = [captive_warnings(&text, false, &[]), unlisted_keys(&text)]
-                .concat()
-                .concat();
-            for (said, words) in [(problems, problem), (warnings, warning)] {
-                assert!(
-                    said.contains(words) && said.is_empty() == words.is_empty(),
-                    "{text}: {said}"
-                );
+        let in_domain = |quality: &str| valid.replace("QUALITY='LOW'\n", "") + &domain(quality);
+        let with_peer = |quorum: &str| format!("UNSAFE_QUORUM=true\nPREFERRED_PEERS=['a:1']\n{quorum}");
+        let set = |key: &str| with_peer(&format!("[QUORUM_SET]\nVALIDATORS=['{key}']\n"));
+        let database = |url: &str| format!("DATABASE='{url}'\n{valid}");
+        let qualities = Some("use LOW, MEDIUM, HIGH or CRITICAL");
+
+        #[rustfmt::skip]
+        let cases = [
+            ("valid", valid.clone(), None, None),
+            ("empty key", valid.replace(key, ""), Some("VALIDATORS \"one\": PUBLIC_KEY is missing"), None),
+            ("invalid key", valid.replace(key, "GABC"), Some("not a public key"), None),
+            ("no quality", valid.replace("QUALITY='LOW'\n", ""), Some("no quality"), None),
+            ("unknown quality", valid.replace("LOW", "BEST"), qualities, None),
+            ("invalid address", valid.replace("ADDRESS='one'", "ADDRESS='one:port'"), Some("ADDRESS"), None),
+            ("misspelled key", format!("{valid}HISTROY='a'\n"), Some("has no key \"HISTROY\""), None),
+            ("duplicate validator", format!("{valid}{entry}"), Some("is given twice"), None),
+            ("quality in the domain", in_domain("MEDIUM"), None, None),
+            ("unknown quality in the domain", in_domain("BEST"), qualities, None),
+            ("HIGH with one validator", in_domain("HIGH"), Some("need at least 3"), None),
+            ("duplicate domain", in_domain("LOW") + &domain("LOW"), Some("listed twice"), None),
+            ("quality in both places", valid.clone() + &domain("LOW"), Some("here and in HOME_DOMAINS"), None),
+            ("no UNSAFE_QUORUM", full_entry.clone(), Some("tolerates no failure"), None),
+            ("bare entry", entry.clone(), Some("without any validator that has an archive"), Some("names no peer")),
+            ("bare entry and a preferred peer", with_peer(&entry), None, None),
+            ("QUORUM_SET", set(key), None, None),
+            ("QUORUM_SET and an unknown quality", set(key) + &domain("BEST"), qualities, None),
+            ("invalid key in QUORUM_SET", set("GABC"), None, Some("not a public key")),
+            ("PostgreSQL", database("postgresql://password=a"), Some("must be SQLite"), None),
+            ("SQLite outside the volume", database("sqlite3:///srv/core.db"), None, Some("writable place")),
+            ("SQLite on the volume", database("sqlite3:///data/core.db"), None, None),
+        ];
+        for (case, text, expected_problem, expected_warning) in cases {
+            let problems = check_captive_core(&text, &Network::parse("testnet"));
+            let warnings = [captive_warnings(&text, false, &[]), unlisted_keys(&text)].concat();
+
+            for (messages, expected) in [(problems, expected_problem), (warnings, expected_warning)] {
+                match expected {
+                    Some(expected) => assert!(messages.concat().contains(expected), "{case}: {messages:?}"),
+                    None => assert_eq!(messages, [""; 0], "{case}"),
+                }
             }
         }
     }
 
     #[test]
-    fn a_problem_never_repeats_a_secret() {
+    fn problems_never_contain_the_seed() {
         let seed = "SDRF6TPB7MLFX4PQDUAJIUEGBRFRCTSSSMMUIUNSMJJRODF5TBZ36VHN";
         let network = Network::parse("testnet");
+
         for text in [
             format!("NODE_SEED='{seed}'\n[QUORUM_SET]\n"),
             format!("NODE_SEED='{seed}\n"),
         ] {
             let problems = check_captive_core(&text, &network).join(" ");
+
             assert!(!problems.contains(seed), "{problems}");
         }
     }
 
     #[test]
-    fn only_testnet_has_a_default() {
-        assert!(captive_core_config(None, &Network::parse("testnet")).is_ok());
-        let whole = captive_core_config(Some("PEER_PORT=11725"), &Network::parse("testnet")).unwrap();
-        assert!(
-            names_validators(&whole) && captive_peer_port(&whole) == 11725,
-            "{whole}"
-        );
+    fn only_testnet_has_default_validators() {
+        let testnet = Network::parse("testnet");
+        assert!(captive_core_config(None, &testnet).is_ok());
+
+        let completed = captive_core_config(Some("PEER_PORT=11725"), &testnet).unwrap();
+        assert!(names_validators(&completed), "{completed}");
+        assert_eq!(captive_peer_port(&completed), 11725);
+
         for network in ["mainnet", "futurenet", "My network"] {
             let error = captive_core_config(None, &Network::parse(network)).unwrap_err();
-            assert!(error.to_string().contains("captiveCoreConfig"), "{error}");
+            assert!(error.to_string().contains("captiveCoreConfig"), "{network}: {error}");
         }
     }
 
     #[test]
-    fn archives() {
-        for (network, count) in [("Public", 3), ("testnet", 3), ("futurenet", 3), ("My network", 0)] {
-            let archives = history_archives(&Network::parse(network));
-            assert_eq!(archives.len(), count, "{network}");
-            assert!(archives.iter().all(|url| archive_problem(url).is_none()));
+    fn only_public_networks_have_default_archive_urls() {
+        for (network, expected_count) in [("Public", 3), ("testnet", 3), ("futurenet", 3), ("My network", 0)] {
+            let urls = history_archives(&Network::parse(network));
+
+            assert_eq!(urls.len(), expected_count, "{network}");
+            assert!(urls.iter().all(|url| archive_problem(url).is_none()), "{network}");
         }
+    }
+
+    #[test]
+    fn archive_url_with_separator_or_unknown_scheme_is_refused() {
         for url in ["https://a,https://b", "ftp://a", "https://a b", "https://a;ls"] {
             assert!(archive_problem(url).is_some(), "{url}");
         }

@@ -319,25 +319,23 @@ pub(super) fn history_problems(history: &Value) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::core_config::fixtures::validator_config;
 
     #[test]
-    fn a_validator_that_trusts_only_itself_is_known_by_its_name_for_itself() {
+    fn trusts_only_itself_is_true_only_when_quorum_set_is_just_self() {
         let key = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
-        let trusts = |validators: &str| {
-            let config: ValidatorConfig = serde_json::from_value(json!({
-                "seedSecretRef": "seed",
-                "coreConfig": "UNSAFE_QUORUM=true\nFAILURE_SAFETY=0",
-                "quorumSet": format!("[QUORUM_SET]\nTHRESHOLD_PERCENT=100\nVALIDATORS=[{validators}]"),
-            }))
-            .unwrap();
-            assert_eq!(check_validator(&config, CoreVersion::Listed), [], "{validators}");
-            trusts_only_itself(&config)
-        };
-        assert!(trusts("\"$self\""));
-        assert!(!trusts(&format!("\"$self\", \"{key}\"")));
-        assert!(!trusts(&format!("\"{key}\"")));
+
+        for (case, validators, expected) in [
+            ("only $self", "\"$self\"".to_owned(), true),
+            ("$self and a key", format!("\"$self\", \"{key}\""), false),
+            ("only a key", format!("\"{key}\""), false),
+        ] {
+            let quorum_set = format!("[QUORUM_SET]\nTHRESHOLD_PERCENT=100\nVALIDATORS=[{validators}]");
+            let config = validator_config(&quorum_set, "UNSAFE_QUORUM=true\nFAILURE_SAFETY=0");
+
+            assert_eq!(check_validator(&config, CoreVersion::Listed), [], "{case}");
+            assert_eq!(trusts_only_itself(&config), expected, "{case}");
+        }
     }
 }

@@ -179,29 +179,36 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn keys_come_before_tables_on_every_level() {
+    fn write_puts_keys_before_tables_on_every_level() {
         let text = "[B.sub]\nx=1\n[B]\ny=2\n[[C]]\nn='1'\n[[C]]\nn='2'\n[E]\n[D.a]\nz=[1,2]\n";
         let mut document = parse("the test", text).unwrap();
         document.insert("LAST".to_owned(), Value::String("a\"b\\c\u{7}\n".to_owned()));
+
         let written = write(&document);
+
         assert_eq!(
             written,
             "LAST=\"a\\\"b\\\\c\\u0007\\n\"\n\n[B]\ny=2\n\n[B.sub]\nx=1\n\n[[C]]\nn=\"1\"\n\n[[C]]\nn=\"2\"\n\n[E]\n\n[D.a]\nz=[1,2]\n"
         );
-        assert_eq!(parse("what was written", &written).unwrap(), document);
+        assert_eq!(parse("the output", &written).unwrap(), document);
     }
 
     #[test]
-    fn an_error_says_where_and_quotes_nothing() {
-        let error = parse("coreConfig", "A=1\nSECRET=\"hush\"\nA=2\n")
-            .unwrap_err()
-            .to_string();
-        assert!(error.starts_with("coreConfig is not TOML: line 3: "), "{error}");
-        let error = parse("coreConfig", "PASSWORD=hush hush").unwrap_err().to_string();
-        assert!(!error.contains("hush"), "{error}");
+    fn parse_error_names_the_line() {
+        let error = parse("coreConfig", "A=1\nSECRET=\"hush\"\nA=2\n").unwrap_err();
+
+        let message = error.to_string();
+        assert!(message.starts_with("coreConfig is not TOML: line 3: "), "{message}");
     }
 
-    fn value() -> impl Strategy<Value = Value> {
+    #[test]
+    fn parse_error_does_not_quote_the_input() {
+        let error = parse("coreConfig", "PASSWORD=hush hush").unwrap_err();
+
+        assert!(!error.to_string().contains("hush"), "{error}");
+    }
+
+    fn any_value() -> impl Strategy<Value = Value> {
         let leaf = prop_oneof![
             any::<i64>().prop_map(Value::Integer),
             any::<bool>().prop_map(Value::Boolean),
@@ -219,14 +226,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_reads_as_it_was(map in prop::collection::btree_map(any::<String>(), value(), 0..6)) {
+        fn write_and_parse_round_trip(map in prop::collection::btree_map(any::<String>(), any_value(), 0..6)) {
             let document: Table = map.into_iter().collect();
             let written = write(&document);
-            prop_assert_eq!(parse("what was written", &written).unwrap(), document);
+            prop_assert_eq!(parse("the output", &written).unwrap(), document);
         }
 
         #[test]
-        fn no_text_makes_it_panic(text in any::<String>()) {
+        fn parse_never_panics(text in any::<String>()) {
             let _ = parse("the text", &text);
         }
     }

@@ -42,6 +42,8 @@ mod captive;
 pub(crate) mod captive_files;
 mod check;
 mod document;
+#[cfg(test)]
+mod fixtures;
 pub(crate) mod imported;
 mod keys;
 mod limits;

@@ -217,11 +217,14 @@ fn is_shell_operator(word: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core_config::fixtures::assert_only_message;
 
     #[test]
-    fn a_command_that_needs_a_shell_or_another_disk_is_warned_of() {
-        let (shell, disk) = (Some("runs no shell"), Some("read-only or lost"));
-        for (command, words) in [
+    fn command_gets_warning_when_it_needs_a_shell_or_writes_outside_volume() {
+        let needs_shell = Some("runs no shell");
+        let outside_volume = Some("read-only or lost");
+
+        for (command, expected) in [
             ("aws s3 cp {0} s3://bucket/{1}", None),
             ("curl -sf https://example.org/{0}?a=1&b=2 -o {1}", None),
             ("cp /srv/archive/{0} {1}", None),
@@ -229,27 +232,24 @@ mod tests {
             ("rsync {0} host:/srv/{1}", None),
             ("sh -c cp$IFS$0$IFS$1 {0} {1}", None),
             ("", None),
-            ("sh -c 'cp {0} {1}'", shell),
-            ("curl -H \"Authorization: a\" {0}", shell),
-            ("curl -u $TOKEN {0}", shell),
-            ("cp {0} /data/{1} && sync", shell),
-            ("curl {0} >{1}", shell),
-            ("cp {0} /srv/archive/{1}", disk),
-            ("/bin/mkdir -p /database/{0}", disk),
-            ("cp {0} /tmp/{1}", disk),
+            ("sh -c 'cp {0} {1}'", needs_shell),
+            ("curl -H \"Authorization: a\" {0}", needs_shell),
+            ("curl -u $TOKEN {0}", needs_shell),
+            ("cp {0} /data/{1} && sync", needs_shell),
+            ("curl {0} >{1}", needs_shell),
+            ("cp {0} /srv/archive/{1}", outside_volume),
+            ("/bin/mkdir -p /database/{0}", outside_volume),
+            ("cp {0} /tmp/{1}", outside_volume),
         ] {
-            let found = program_warning(command, &[]);
-            assert_eq!(found.is_some(), words.is_some(), "{command}");
-            assert!(
-                found.unwrap_or_default().contains(words.unwrap_or_default()),
-                "{command}"
-            );
+            let warning = program_warning(command, &[]);
+
+            assert_only_message(command, warning.as_slice(), expected);
         }
     }
 
     #[test]
-    fn a_key_that_stops_the_votes_is_warned_of() {
-        for (text, network, words) in [
+    fn setting_gets_warning_when_it_stops_voting_or_risks_data_loss() {
+        for (text, network, expected) in [
             ("RUN_STANDALONE=true", "testnet", Some("takes no part")),
             ("MANUAL_CLOSE=true", "testnet", Some("takes no part")),
             ("RUN_STANDALONE=false", "testnet", None),
@@ -261,9 +261,9 @@ mod tests {
                 Some("HISTORY.a.put: the command writes to"),
             ),
         ] {
-            let found = core_config_warnings(text, &Network::parse(network), &[]);
-            assert_eq!(found.len(), usize::from(words.is_some()), "{text}");
-            assert!(found.concat().contains(words.unwrap_or_default()), "{found:?}");
+            let warnings = core_config_warnings(text, &Network::parse(network), &[]);
+
+            assert_only_message((text, network), &warnings, expected);
         }
     }
 }

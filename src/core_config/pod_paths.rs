@@ -260,15 +260,15 @@ mod tests {
     use crate::core_config::archives::IN_POD;
 
     #[test]
-    fn the_files_are_the_keys_of_the_config_maps() {
-        for (file, dir, key) in [
-            (BASE_FILE, BASE_DIR, labels::BASE_CONFIG_KEY),
-            (OWN_PEERS_FILE, BASE_DIR, labels::OWN_PEERS_KEY),
-            (PEERS_FILE, PEERS_DIR, labels::PEERS_JSON),
-        ] {
-            assert_eq!(file, format!("{dir}/{key}"));
-        }
+    fn mounted_names_match_config_map_and_secret_keys() {
+        assert_eq!(BASE_FILE, format!("{BASE_DIR}/{}", labels::BASE_CONFIG_KEY));
+        assert_eq!(OWN_PEERS_FILE, format!("{BASE_DIR}/{}", labels::OWN_PEERS_KEY));
+        assert_eq!(PEERS_FILE, format!("{PEERS_DIR}/{}", labels::PEERS_JSON));
         assert_eq!(SEED_ENV, labels::SEED_KEY);
+    }
+
+    #[test]
+    fn paths_are_inside_their_directories() {
         assert!(CONFIG_FILE.starts_with(CONFIG_DIR));
         assert_eq!(DATABASE, format!("sqlite3://{DATABASE_FILE}"));
         assert!(HISTORY_STATE.starts_with(HISTORY_DIR));
@@ -286,10 +286,11 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_has_a_directory_of_its_own() {
+    fn seed_path_must_be_a_file_in_a_dedicated_directory() {
         assert_eq!(seed_dir("/mnt/secrets/seed"), Ok("/mnt/secrets"));
         assert_eq!(seed_dir("/etc/stellar-seed/seed"), Ok("/etc/stellar-seed"));
-        for (file, words) in [
+
+        for (file, expected) in [
             ("seed", "path of a file"),
             ("/seed", "path of a file"),
             ("/mnt/secrets/", "path of a file"),
@@ -302,14 +303,17 @@ mod tests {
             ("/etc/seed", "mounts /etc/stellar/base"),
         ] {
             let problem = seed_dir(file).unwrap_err();
-            assert!(problem.contains(words), "{file}: {problem}");
+
+            assert!(problem.contains(expected), "{file}: {problem}");
         }
     }
 
     #[test]
-    fn the_program_understands_the_arguments_that_the_pod_gives_it() {
+    fn cli_accepts_generated_render_config_and_health_arguments() {
         use clap::Parser as _;
+
         let node = NodeId::new("stellar", "validator-1");
+
         for args in [
             render_config_args(&node, None, PeersAs::Known, "26.0.1", None),
             render_config_args(&node, None, PeersAs::Preferred, "26.0.1", Some(IN_POD)),
@@ -324,8 +328,9 @@ mod tests {
             health_args(&node, 11625, "cluster.local", false),
             health_args(&node, 11625, "cluster.local", true),
         ] {
-            let line = std::iter::once("stellar-operator".to_owned()).chain(args);
-            assert!(crate::cli::Cli::try_parse_from(line).is_ok());
+            let command_line = std::iter::once("stellar-operator".to_owned()).chain(args.clone());
+
+            assert!(crate::cli::Cli::try_parse_from(command_line).is_ok(), "{args:?}");
         }
     }
 }

@@ -112,12 +112,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_many_the_first_are_told_and_how_many_more_there_are() {
+    fn long_list_is_truncated_with_count_of_omitted_problems() {
         let problems: Problems = (0..1000).map(|number| number.to_string()).collect();
         assert_eq!(problems.len(), 1000);
-        let told = problems.into_vec();
-        assert_eq!((told.len(), told[0].as_str()), (MAX_PROBLEMS + 1, "0"));
-        assert_eq!(told[MAX_PROBLEMS], "and 800 more problems: fix these first");
+
+        let messages = problems.into_vec();
+
+        assert_eq!(messages.len(), MAX_PROBLEMS + 1);
+        assert_eq!(messages[0], "0");
+        assert_eq!(messages[MAX_PROBLEMS], "and 800 more problems: fix these first");
         assert_eq!(Problems::default().into_vec(), [""; 0]);
     }
 }

@@ -297,16 +297,21 @@ mod tests {
     use crate::core_config::check::check_document;
 
     #[test]
-    fn a_restore_publishes_no_checkpoint_before_the_last() {
+    fn external_restore_publishes_only_when_at_most_one_checkpoint_behind() {
         let config =
             RenderedConfig::parse("[HISTORY.own]\nget='own'\nput='put'\n[HISTORY.other]\nget='other'").unwrap();
-        for (own, checkpoint, publishes) in [(1, 63, true), (63, 127, true), (62, 127, false), (1, 127, false)] {
-            let text = config.restore_from_external("own", own, checkpoint).1.text();
-            assert_eq!(
-                ["newest", "other", "put"].map(|word| text.contains(word)),
-                [true, false, publishes],
-                "{text}"
-            );
+
+        for (case, volume_ledger, checkpoint, publishes) in [
+            ("empty volume, first checkpoint", 1, 63, true),
+            ("64 ledgers behind", 63, 127, true),
+            ("65 ledgers behind", 62, 127, false),
+            ("empty volume, second checkpoint", 1, 127, false),
+        ] {
+            let (_, restore_config) = config.restore_from_external("own", volume_ledger, checkpoint);
+
+            let text = restore_config.text();
+            assert!(text.contains("newest") && !text.contains("other"), "{case}: {text}");
+            assert_eq!(text.contains("put"), publishes, "{case}: {text}");
         }
     }
 
@@ -314,7 +319,7 @@ mod tests {
         Seed::from_bytes([byte; 32]).unwrap()
     }
 
-    /// A config of validator 1 whose quorum set gives a name that another key uses.
+    /// Returns a config with seed 1. Its quorum set defines the name `two`, which `PREFERRED_PEER_KEYS` refers to.
     fn rendered() -> RenderedConfig {
         let [a, b, c, d] = [1, 2, 3, 4].map(|byte| seed(byte).public_key().to_owned());
         let text = format!(
@@ -334,79 +339,83 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_trusts_one_key_and_keeps_its_names() {
+    fn trust_only_reduces_quorum_set_to_one_key_and_keeps_config_valid() {
         let mut config = rendered();
+
         config.trust_only(seed(4).public_key());
+
         assert_eq!(problems(&config), [] as [&str; 0]);
         let expected = format!("VALIDATORS=[\"{}\"]\n", seed(4).public_key());
         assert!(config.text().contains(&expected));
     }
 
     #[test]
-    fn the_run_that_forgets_a_vote_has_no_seed_of_a_validator() {
+    fn config_for_forgetting_vote_uses_temporary_seed() {
         let config = rendered().for_forgetting_vote(&seed(8), &seed(9));
+
         assert_eq!(problems(&config), [] as [&str; 0]);
         assert!(!config.text().contains(seed(1).expose()));
         assert_eq!(config.seed().unwrap().public_key(), seed(8).public_key());
     }
 
-    #[test]
-    fn a_follower_fetches_from_the_newest_alone() {
-        let newest = Source {
+    /// Returns the validator `d` as the source from which a follower catches up.
+    fn source() -> Source {
+        Source {
             node: NodeId::new("stellar", "d"),
             key: String::new(),
             ledger: Some(200),
             history: Some(11629),
             restored: false,
-        };
-        let config = rendered().catching_up_with(&newest, "cluster.local");
-        let archives: Vec<&String> = config.0["HISTORY"].as_table().unwrap().keys().collect();
-        assert_eq!(archives, ["volume", "newest"]);
-        assert!(
-            config
-                .text()
-                .contains("http://d-0.d-headless.stellar.svc.cluster.local.:11629/{0}")
-        );
-    }
-
-    #[test]
-    fn no_catchup_reads_an_archive_of_the_validator_entries() {
-        let entries = "[[VALIDATORS]]\nNAME='a'\nHISTORY='stale'\n[[VALIDATORS]]\nNAME='b'\n";
-        let publisher = RenderedConfig::parse(&format!("{entries}[HISTORY.own]\nget='own'\nput='put'")).unwrap();
-        let without_own_archive = RenderedConfig::parse(entries).unwrap();
-        let source = Source {
-            node: NodeId::new("stellar", "d"),
-            key: String::new(),
-            ledger: Some(200),
-            history: Some(11629),
-            restored: false,
-        };
-
-        for (config, expected_source) in [
-            (publisher.restore_from_volume(127).1, "cp /data/history/"),
-            (publisher.restore_from_external("own", 1, 127).1, "own"),
-            (publisher.catching_up_with(&source, "local"), "http://d-0."),
-            (without_own_archive.catching_up_with(&source, "local"), "http://d-0."),
-        ] {
-            let entries = &config.0["VALIDATORS"];
-            let command = entries[0]["HISTORY"].as_str().unwrap();
-            assert!(command.contains(expected_source), "{command}");
-            assert_eq!(entries[1].get("HISTORY"), None);
         }
     }
 
     #[test]
-    fn only_a_follower_that_is_empty_or_far_behind_needs_an_archive() {
-        for (own, newest, target) in [
-            (1, 62, None),
-            (1, 63, Some("63/max")),
-            (1, 190, Some("127/0")),
-            (100, 190, None),
-            (99, 190, Some("127/0")),
-            (1, u32::MAX, Some("4294967231/0")),
+    fn follower_catches_up_from_archive_of_its_source() {
+        let config = rendered().catching_up_with(&source(), "cluster.local");
+
+        let archives: Vec<&String> = config.0["HISTORY"].as_table().unwrap().keys().collect();
+        assert_eq!(archives, ["volume", "newest"]);
+        let source_url = "http://d-0.d-headless.stellar.svc.cluster.local.:11629/{0}";
+        assert!(config.text().contains(source_url));
+    }
+
+    #[test]
+    fn catchup_points_archives_of_validator_entries_at_its_source() {
+        let entries = "[[VALIDATORS]]\nNAME='a'\nHISTORY='stale'\n[[VALIDATORS]]\nNAME='b'\n";
+        let publisher = RenderedConfig::parse(&format!("{entries}[HISTORY.own]\nget='own'\nput='put'")).unwrap();
+        let non_publisher = RenderedConfig::parse(entries).unwrap();
+
+        let (_, from_volume) = publisher.restore_from_volume(127);
+        let (_, from_external) = publisher.restore_from_external("own", 1, 127);
+        let publishing_follower = publisher.catching_up_with(&source(), "local");
+        let follower = non_publisher.catching_up_with(&source(), "local");
+
+        for (case, config, expected_source) in [
+            ("restore from the volume", from_volume, "cp /data/history/"),
+            ("restore from an external archive", from_external, "own"),
+            ("follower that publishes", publishing_follower, "http://d-0."),
+            ("follower that does not publish", follower, "http://d-0."),
         ] {
-            let own = Ledger { number: own, hash: 0 };
-            assert_eq!(catchup_target(own, newest, false).as_deref(), target, "{own} {newest}");
+            let entries = &config.0["VALIDATORS"];
+            let command = entries[0]["HISTORY"].as_str().unwrap();
+            assert!(command.contains(expected_source), "{case}: {command}");
+            assert_eq!(entries[1].get("HISTORY"), None, "{case}");
+        }
+    }
+
+    #[test]
+    fn follower_has_catchup_target_only_when_empty_or_far_behind() {
+        for (case, number, source_ledger, expected) in [
+            ("empty, before the first checkpoint", 1, 62, None),
+            ("empty, at the first checkpoint", 1, 63, Some("63/max")),
+            ("empty, after the second checkpoint", 1, 190, Some("127/0")),
+            ("90 ledgers behind", 100, 190, None),
+            ("91 ledgers behind", 99, 190, Some("127/0")),
+            ("max ledger number", 1, u32::MAX, Some("4294967231/0")),
+        ] {
+            let target = catchup_target(Ledger { number, hash: 0 }, source_ledger, false);
+
+            assert_eq!(target.as_deref(), expected, "{case}");
         }
     }
 }

@@ -1,63 +1,29 @@
-//! Configs that stellar-core accepts or refuses, each with the branch of `Config.cpp` that decides.
+//! Tests the checks on a validator's settings, and the base config that is built from them.
 
 use proptest::prelude::*;
 use serde_json::json;
-use stellar_strkey::ed25519::{PrivateKey, PublicKey};
 
-use super::quorum::quorum_tests::{check_quorum_set, trusting};
-use super::render_tests::sources;
+use super::fixtures::*;
 use crate::core_config::*;
 use crate::crd::{StellarNodeSpec, ValidatorConfig};
-use crate::peers::NodeId;
 
-pub(super) fn key(number: u8) -> String {
-    PublicKey([number; 32]).to_string().as_str().to_owned()
-}
-
-pub(super) fn seed_text(number: u8) -> String {
-    PrivateKey([number; 32]).as_unredacted().to_string().as_str().to_owned()
-}
-
-pub(super) fn seed(number: u8) -> Seed {
-    Seed::parse(&seed_text(number)).unwrap()
-}
-
-/// The problems of `coreConfig` with the database on the volume.
+/// Returns the problems of a `coreConfig` when the database is on the volume.
 fn check_core_config(text: &str) -> Vec<String> {
     check::core_config_problems(text, Keys::Listed, false).into_vec()
 }
 
-/// Replaces `K1` … `K9` by public keys.
-pub(super) fn keys_in(text: &str) -> String {
-    (1..=9).fold(text.to_owned(), |text, i| text.replace(&format!("K{i}"), &key(i)))
-}
-
-pub(super) fn flat(count: u8, rest: &str) -> String {
-    let members: Vec<String> = (1..=count).map(|i| format!("\"{}\"", key(i))).collect();
-    format!("[QUORUM_SET]\nVALIDATORS=[{}]\n{rest}", members.join(","))
-}
-
-/// Three validators of one home domain, each with an archive.
-pub(super) const THREE: &str = "
-[[VALIDATORS]]\nNAME='a'\nHOME_DOMAIN='x.org'\nPUBLIC_KEY='K1'\nHISTORY='curl a'
-[[VALIDATORS]]\nNAME='b'\nHOME_DOMAIN='x.org'\nPUBLIC_KEY='K2'\nHISTORY='curl b'
-[[VALIDATORS]]\nNAME='c'\nHOME_DOMAIN='x.org'\nPUBLIC_KEY='K3'\nHISTORY='curl c'
-";
-
-pub(super) fn domains(list: &str, rest: &str) -> String {
-    let domains: String = list
-        .split_whitespace()
-        .map(|pair| pair.split_once('=').unwrap())
-        .map(|(domain, quality)| format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='{domain}'\nQUALITY='{quality}'\n"))
-        .collect();
-    domains + rest
+fn spec_with(change: impl FnOnce(&mut ValidatorConfig)) -> StellarNodeSpec {
+    let mut spec = valid_spec();
+    change(spec.validator_config.as_mut().unwrap());
+    spec
 }
 
 #[test]
-fn core_config_may_hold_what_stellar_core_knows_and_the_operator_does_not_own() {
-    let good = "TARGET_PEER_CONNECTIONS=12\nCATCHUP_RECENT=1000\n[HISTORY.mine]\nget='a'\nput='b'\nmkdir='c'";
-    assert_eq!(check_core_config(good), Vec::<String>::new());
-    for (text, problem) in [
+fn core_config_refuses_reserved_unknown_and_invalid_keys() {
+    let valid = "TARGET_PEER_CONNECTIONS=12\nCATCHUP_RECENT=1000\n[HISTORY.mine]\nget='a'\nput='b'\nmkdir='c'";
+    assert_eq!(check_core_config(valid), Vec::<String>::new());
+
+    for (text, expected) in [
         ("NODE_SEED='x'", "seedSecretRef"),
         ("PEER_PORT=1", "peerPort"),
         ("KNOWN_PEERS=[]", "knownPeers"),
@@ -73,91 +39,74 @@ fn core_config_may_hold_what_stellar_core_knows_and_the_operator_does_not_own() 
         ("PEER_READING_CAPACITY=100", "PEER_FLOOD_READING_CAPACITY"),
         ("A=1\nA=2", "not TOML"),
     ] {
-        let problems = check_core_config(text);
-        assert!(
-            problems.len() == 1 && problems[0].contains(problem),
-            "{text}: {problems:?}"
-        );
+        assert_only_message(text, &check_core_config(text), Some(expected));
     }
 }
 
 #[test]
-fn a_key_of_tomorrow_reaches_a_stellar_core_of_tomorrow() {
-    let with_version = |version: &str| {
-        let mut spec = with(|config| config.core_config = Some("KEY_OF_TOMORROW=1".to_owned()));
-        spec.version = version.to_owned();
-        spec
-    };
-    let refused = base_config(&with_version("24.0.0")).unwrap_err().to_string();
-    assert!(refused.contains("knows no key \"KEY_OF_TOMORROW\""), "{refused}");
-    let base = base_config(&with_version("99.0.0")).unwrap();
-    let me = me();
-    let on = |version| Sources {
+fn unknown_key_is_accepted_only_for_release_newer_than_key_table() {
+    let mut spec = spec_with(|config| config.core_config = Some("KEY_OF_TOMORROW=1".to_owned()));
+    let node = validator_1();
+
+    spec.version = "24.0.0".to_owned();
+    let error = base_config(&spec).unwrap_err().to_string();
+    assert!(error.contains("knows no key \"KEY_OF_TOMORROW\""), "{error}");
+
+    spec.version = "99.0.0".to_owned();
+    let base = base_config(&spec).unwrap();
+    let sources_for = |version| Sources {
         keys: Keys::of(version),
-        ..sources(&base, &me)
+        ..sources(&base, &node)
     };
-    let file = render(&on("99.0.0"), &seed(1)).unwrap();
-    assert!(file.contains("KEY_OF_TOMORROW=1\n"), "{file}");
-    assert!(render(&on("24.0.0"), &seed(1)).is_err());
+    let config = render(&sources_for("99.0.0"), &seed(1)).unwrap();
+    assert!(config.contains("KEY_OF_TOMORROW=1\n"), "{config}");
+    assert!(render(&sources_for("24.0.0"), &seed(1)).is_err());
+}
+
+#[test]
+fn unknown_key_gets_warning_only_when_it_is_accepted() {
     let text = "KEY_OF_TOMORROW=1\nLOG_COLOR=true\nlog_color=1";
+
     assert_eq!(key_warnings(text, Keys::of("99.0.0")).len(), 1);
     assert_eq!(key_warnings(text, Keys::of("24.0.0")), Vec::<String>::new());
 }
 
 #[test]
-fn what_sqlite_cannot_do_another_database_can() {
-    let mut spec = with(|config| {
+fn experimental_parallel_apply_is_accepted_with_postgres_but_not_sqlite() {
+    let mut spec = spec_with(|config| {
         config.core_config = Some("EXPERIMENTAL_PARALLEL_LEDGER_APPLY=true".to_owned());
         config.database = serde_json::from_value(json!({ "secretKeyRef": { "name": "db", "key": "url" } })).unwrap();
     });
     spec.version = "24.0.0".to_owned();
     let keys = Keys::of(&spec.version);
     assert_eq!(check_validator(spec.validator_config.as_ref().unwrap(), keys), []);
+
     let base = base_config(&spec).unwrap();
-    let me = me();
-    let on = |database| Sources {
+    let node = validator_1();
+    let sources_for = |database| Sources {
         database,
         keys,
-        ..sources(&base, &me)
+        ..sources(&base, &node)
     };
-    assert!(preview(&on(Database::Withheld), None).is_ok());
-    assert!(render(&on(Database::Given("postgresql://dbname=core")), &seed(1)).is_ok());
+    assert!(preview(&sources_for(Database::Withheld), None).is_ok());
+    assert!(render(&sources_for(Database::Given("postgresql://dbname=core")), &seed(1)).is_ok());
+
     // The Secret may still name an SQLite database.
-    let refused = render(&on(Database::Given("sqlite3:///data/other.db")), &seed(1)).unwrap_err();
-    assert!(refused.to_string().contains("does not work with SQLite"), "{refused}");
-}
-
-pub(super) fn spec(quorum_set: Option<String>) -> StellarNodeSpec {
-    let mut spec: StellarNodeSpec = serde_json::from_value(serde_json::json!({
-        "nodeType": "Validator", "network": "Private ; 2026", "version": "26.0.1",
-        "validatorConfig": {"seedSecretRef": "seed"},
-    }))
-    .unwrap();
-    if let Some(config) = &mut spec.validator_config {
-        config.quorum_set = quorum_set;
-    }
-    spec
-}
-
-pub(super) fn with(change: impl FnOnce(&mut ValidatorConfig)) -> StellarNodeSpec {
-    let mut spec = spec(Some(flat(4, "")));
-    change(spec.validator_config.as_mut().unwrap());
-    spec
-}
-
-pub(super) fn me() -> NodeId {
-    NodeId::new("stellar", "validator-1")
+    let error = render(&sources_for(Database::Given("sqlite3:///data/other.db")), &seed(1)).unwrap_err();
+    assert!(error.to_string().contains("does not work with SQLite"), "{error}");
 }
 
 #[test]
-fn a_base_config_holds_all_but_seed_and_peers() {
-    let spec = with(|config| {
+fn base_config_contains_all_settings_except_seed_and_peers() {
+    let spec = spec_with(|config| {
         config.core_config = Some("TARGET_PEER_CONNECTIONS=12\n[HISTORY.mine]\nget='x'".to_owned());
         config.enable_history_archive = true;
         config.history_archive_urls = vec!["https://history.example/".to_owned()];
         config.home_domain = Some("example.org".to_owned());
     });
+
     let text = base_config(&spec).unwrap();
+
     for line in [
         "NETWORK_PASSPHRASE=\"Private ; 2026\"\n",
         "PEER_PORT=11625\nHTTP_PORT=11626\nPUBLIC_HTTP_PORT=false\nLOG_FILE_PATH=\"\"\n",
@@ -170,63 +119,70 @@ fn a_base_config_holds_all_but_seed_and_peers() {
         assert!(text.contains(line), "{line}\n{text}");
     }
     assert!(!text.contains("KNOWN_PEERS") && !text.contains("NODE_SEED"));
-    assert_eq!(text, base_config(&spec).unwrap());
+    assert_eq!(text, base_config(&spec).unwrap(), "the output is deterministic");
 }
 
 #[test]
-fn testnet_has_a_quorum_of_its_own_and_other_networks_have_none() {
-    let mut testnet = spec(None);
-    testnet.network = "Testnet".to_owned();
-    let base = base_config(&testnet).unwrap();
-    assert!(
-        base.contains("sdftest3") && base.contains("NODE_HOME_DOMAIN=\"self\""),
-        "{base}"
-    );
-    assert!(render(&sources(&base, &me()), &seed(1)).is_ok());
+fn quorum_set_defaults_to_sdf_validators_on_testnet() {
+    let mut spec = spec_with_quorum_set(None);
+    spec.network = "Testnet".to_owned();
+
+    let base = base_config(&spec).unwrap();
+
+    assert!(base.contains("sdftest3"), "{base}");
+    assert!(base.contains("NODE_HOME_DOMAIN=\"self\""), "{base}");
+    assert!(render(&sources(&base, &validator_1()), &seed(1)).is_ok());
+}
+
+#[test]
+fn quorum_set_is_required_on_all_networks_except_testnet() {
     for network in ["mainnet", "futurenet", "Private ; 2026"] {
-        let mut other = spec(None);
-        other.network = network.to_owned();
-        let error = base_config(&other).unwrap_err();
+        let mut spec = spec_with_quorum_set(None);
+        spec.network = network.to_owned();
+
+        let error = base_config(&spec).unwrap_err();
+
+        assert!(matches!(error, ConfigError::NoQuorumSet { .. }), "{network}: {error}");
+        assert!(error.to_string().contains("QUORUM_SET"), "{network}: {error}");
+    }
+}
+
+#[test]
+fn error_names_the_invalid_spec_field() {
+    let ipv6_peer = spec_with(|config| config.known_peers = vec!["::1".to_owned()]);
+    let archive = |url: &str| spec_with(|config| config.history_archive_urls = vec![url.to_owned()]);
+    let seed_in_config = spec_with(|config| config.core_config = Some("NODE_SEED='x'".to_owned()));
+
+    for (case, spec, field) in [
+        ("IPv6 peer", ipv6_peer, "knownPeers"),
+        ("space in URL", archive("https://a/ b"), "historyArchiveUrls"),
+        ("semicolon in URL", archive("https://a/;reboot"), "historyArchiveUrls"),
+        ("FTP URL", archive("ftp://a"), "historyArchiveUrls"),
+        ("reserved key", seed_in_config, "coreConfig"),
+        ("unsafe set", spec_with_quorum_set(Some(flat_set(3))), "quorumSet"),
+    ] {
+        let error = base_config(&spec).expect_err(case).to_string();
+
         assert!(
-            matches!(error, ConfigError::NoQuorumSet { .. }) && error.to_string().contains("QUORUM_SET"),
-            "{error}"
+            error.contains(&format!("spec.validatorConfig.{field}: ")),
+            "{case}: {error}"
         );
     }
 }
 
 #[test]
-fn fields_are_named_in_what_is_refused() {
-    for (spec, field) in [
-        (with(|c| c.known_peers = vec!["::1".to_owned()]), "knownPeers"),
-        (
-            with(|c| c.history_archive_urls = vec!["https://a/ b".to_owned()]),
-            "historyArchiveUrls",
-        ),
-        (
-            with(|c| c.history_archive_urls = vec!["https://a/;reboot".to_owned()]),
-            "historyArchiveUrls",
-        ),
-        (
-            with(|c| c.history_archive_urls = vec!["ftp://a".to_owned()]),
-            "historyArchiveUrls",
-        ),
-        (with(|c| c.core_config = Some("NODE_SEED='x'".to_owned())), "coreConfig"),
-        (with(|c| c.quorum_set = Some(flat(3, ""))), "quorumSet"),
-    ] {
-        let error = base_config(&spec).unwrap_err().to_string();
-        assert!(error.contains(&format!("spec.validatorConfig.{field}: ")), "{error}");
-    }
-    // UNSAFE_QUORUM may be in coreConfig.
-    let spec = with(|c| {
-        c.quorum_set = Some(flat(3, ""));
-        c.core_config = Some("UNSAFE_QUORUM=true".to_owned());
+fn unsafe_quorum_in_core_config_applies_to_quorum_set() {
+    let spec = spec_with(|config| {
+        config.quorum_set = Some(flat_set(3));
+        config.core_config = Some("UNSAFE_QUORUM=true".to_owned());
     });
+
     assert!(base_config(&spec).is_ok());
 }
 
 proptest! {
     #[test]
-    fn no_text_makes_a_check_panic(
+    fn config_checks_never_panic(
         text in prop_oneof![
             any::<String>(),
             prop::collection::vec(
@@ -243,48 +199,58 @@ proptest! {
             .prop_map(|lines| lines.join("\n")),
         ],
     ) {
-        check_quorum_set(&text);
+        quorum_set_problems(&text);
         check_core_config(&text);
         check_core_config(&format!("INVARIANT_CHECKS=[{text:?}]"));
         for version in ["19.0.0", "26", "latest"] {
             check::core_config_problems(&text, Keys::of(version), true);
             key_warnings(&text, Keys::of(version));
         }
-        quorum_warnings(&trusting(&text, &text));
-        let _ = render(&sources(&text, &me()), &seed(1));
+        quorum_warnings(&validator_config(&text, &text));
+        let _ = render(&sources(&text, &validator_1()), &seed(1));
     }
 }
 
 #[test]
-fn what_no_stellar_core_takes_is_refused_before_it_costs_anything() {
-    let keys: String = (0..501).map(|number| format!("K{number}=1\n")).collect();
-    let path = format!("[{}]\na=1", vec!["x".repeat(100); 6].join("."));
-    for (what, text) in [
+fn oversized_config_is_refused_with_the_exceeded_limit() {
+    let many_keys: String = (0..501).map(|number| format!("K{number}=1\n")).collect();
+    let long_path = format!("[{}]\na=1", vec!["x".repeat(100); 6].join("."));
+
+    for (limit, text) in [
         ("bytes", format!("# {}", "x".repeat(512 << 10))),
         ("lines and values", "\n".repeat(30_001)),
-        ("keys", keys),
-        ("characters", path),
+        ("keys", many_keys),
+        ("characters", long_path),
     ] {
         let error = document::parse_untrusted("coreConfig", &text).unwrap_err();
-        assert!(matches!(error, ConfigError::TooLarge { .. }), "{what}: {error}");
-        assert!(error.to_string().contains(what), "{what}: {error}");
+
+        assert!(matches!(error, ConfigError::TooLarge { .. }), "{limit}: {error}");
+        assert!(error.to_string().contains(limit), "{limit}: {error}");
     }
 }
 
 #[test]
-fn peers_that_are_never_dialled_are_warned_of() {
-    let warned = |peers_as: &str, core: &str| {
-        let config = json!({ "seedSecretRef": "seed", "peersAs": peers_as, "coreConfig": core });
-        preferred_warning(&serde_json::from_value(config).unwrap()).is_some()
-    };
-    assert!(warned("Known", "PREFERRED_PEERS_ONLY=true"));
-    assert!(!warned("Preferred", "PREFERRED_PEERS_ONLY=true"));
-    assert!(!warned("Known", "PREFERRED_PEERS_ONLY=false") && !warned("Known", ""));
+fn preferred_peers_only_gets_warning_unless_peers_are_preferred() {
+    for (peers_as, core_config, has_warning) in [
+        ("Known", "PREFERRED_PEERS_ONLY=true", true),
+        ("Preferred", "PREFERRED_PEERS_ONLY=true", false),
+        ("Known", "PREFERRED_PEERS_ONLY=false", false),
+        ("Known", "", false),
+    ] {
+        let config = json!({ "seedSecretRef": "seed", "peersAs": peers_as, "coreConfig": core_config });
+
+        let warning = preferred_warning(&serde_json::from_value(config).unwrap());
+
+        assert_eq!(warning.is_some(), has_warning, "{peers_as} {core_config:?}");
+    }
 }
 
 #[test]
-fn a_release_that_is_newer_than_the_table_is_warned_of() {
-    let warned = |version: &str| Keys::of(version).newer_warning().is_some();
-    assert!(warned("99.0.0") && warned("v99.1.2-1.abc"));
-    assert!(!warned("27.1.0") && !warned("26.1.0") && !warned("27") && !warned("latest") && !warned("19.0.0"));
+fn release_newer_than_key_table_gets_warning() {
+    for version in ["99.0.0", "v99.1.2-1.abc"] {
+        assert!(Keys::of(version).newer_warning().is_some(), "{version}");
+    }
+    for version in ["27.1.0", "26.1.0", "27", "latest", "19.0.0"] {
+        assert_eq!(Keys::of(version).newer_warning(), None, "{version}");
+    }
 }

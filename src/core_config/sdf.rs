@@ -76,11 +76,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_mark_is_found_on_another_network_only() {
-        for (own, marks) in MARKERS {
-            for text in marks.map(|mark| format!("Größe = '{mark}'")) {
-                let is_found = |network| wrong_network_problem(&text, &Network::parse(network)).is_some();
-                assert_eq!([own, "Ours ; 2026"].map(is_found), [false, true], "{text}");
+    fn sdf_validator_or_archive_is_refused_on_another_network() {
+        for (sdf_network, markers) in MARKERS {
+            for marker in markers {
+                let text = format!("Größe = '{marker}'");
+                let problem_on = |network| wrong_network_problem(&text, &Network::parse(network));
+
+                assert!(problem_on(sdf_network).is_none(), "{marker}");
+                assert!(problem_on("Ours ; 2026").is_some(), "{marker}");
             }
         }
     }

@@ -109,21 +109,22 @@ mod tests {
     }
 
     #[test]
-    fn the_public_key_follows_from_the_seed() {
+    fn seed_derives_public_key_and_debug_shows_only_that_key() {
         let text = PrivateKey(bytes(SECRET)).as_unredacted().to_string();
+
         let seed = Seed::parse(&format!(" {}\n", text.as_str())).unwrap();
+
         assert_eq!(seed.public_key(), PublicKey(bytes(PUBLIC)).to_string().as_str());
-        let shown = format!("{seed:?}");
-        assert!(
-            shown.contains(seed.public_key()) && !shown.contains(seed.expose()),
-            "{shown}"
-        );
+        let debug = format!("{seed:?}");
+        assert!(debug.contains(seed.public_key()), "{debug}");
+        assert!(!debug.contains(seed.expose()), "{debug}");
     }
 
     #[test]
-    fn a_seed_is_read_as_people_save_it() {
+    fn parse_ignores_alias_quotes_whitespace_and_byte_order_mark() {
         let seed = Seed::from_bytes(bytes(SECRET)).unwrap();
-        let parse = |form: &str| Seed::parse(&form.replace('S', seed.expose()));
+
+        // `S` stands for the seed.
         for form in [
             "S self",
             "\"S  core-1\"\n",
@@ -132,21 +133,33 @@ mod tests {
             "\u{feff}S\r\n",
             "\u{feff}\"S\" ",
         ] {
-            assert_eq!(parse(form).unwrap().expose(), seed.expose(), "{form}");
-        }
-        for (form, words) in [("\"S", "quotes"), ("“S”", "quotes"), ("KEY=\"S\"", "NAME=VALUE")] {
-            assert!(parse(form).unwrap_err().to_string().contains(words), "{form}");
+            let parsed = Seed::parse(&form.replace('S', seed.expose())).expect(form);
+
+            assert_eq!(parsed.expose(), seed.expose(), "{form}");
         }
     }
 
     #[test]
-    fn what_is_no_seed_is_refused_without_being_repeated() {
+    fn parse_error_explains_wrong_quotes_or_assignment() {
+        let seed = Seed::from_bytes(bytes(SECRET)).unwrap();
+
+        for (form, expected) in [("\"S", "quotes"), ("“S”", "quotes"), ("KEY=\"S\"", "NAME=VALUE")] {
+            let error = Seed::parse(&form.replace('S', seed.expose())).expect_err(form);
+
+            assert!(error.to_string().contains(expected), "{form}: {error}");
+        }
+    }
+
+    #[test]
+    fn invalid_seed_is_refused_without_echoing_the_input() {
         let public = PublicKey(bytes(PUBLIC)).to_string();
         let seed = PrivateKey(bytes(SECRET)).as_unredacted().to_string();
-        let two = format!("{0} {0}", seed.as_str());
-        let broken = seed.as_str().replace(&seed.as_str()[5..7], "22");
-        for text in ["", " \n", public.as_str(), &two, &broken, "SABC", "hello"] {
+        let two_seeds = format!("{0} {0}", seed.as_str());
+        let corrupted = seed.as_str().replace(&seed.as_str()[5..7], "22");
+
+        for text in ["", " \n", public.as_str(), &two_seeds, &corrupted, "SABC", "hello"] {
             let error = Seed::parse(text).unwrap_err().to_string();
+
             assert!(text.trim().is_empty() || !error.contains(text.trim()), "{error}");
             assert!(!error.contains(seed.as_str()), "{error}");
         }

@@ -264,10 +264,11 @@ fn is_older(tag: &str, other: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core_config::fixtures::assert_only_message;
 
     #[test]
-    fn an_upgrade_names_the_releases_to_go_through() {
-        for (was, new, words) in [
+    fn version_change_warns_about_intermediate_releases_and_database_schema() {
+        for (old, new, expected) in [
             (
                 "23.0.1",
                 "27.1.0",
@@ -291,17 +292,12 @@ mod tests {
             ("20.4.0", "27.1.0", None),
             ("22.0.0", "latest", None),
         ] {
-            let found = warning(was, new);
-            assert_eq!(found.is_some(), words.is_some(), "{was} {new}: {found:?}");
-            assert!(
-                found.clone().unwrap_or_default().contains(words.unwrap_or_default()),
-                "{found:?}"
-            );
+            assert_only_message((old, new), warning(old, new).as_slice(), expected);
         }
     }
 
     #[test]
-    fn each_series_can_follow_the_one_before() {
+    fn every_release_series_can_upgrade_directly_to_the_next() {
         assert!(SERIES.windows(2).all(|pair| pair[0].blocker(&pair[1]).is_none()));
     }
 }

@@ -168,36 +168,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_says_which_keys_are_known() {
+    fn version_knows_only_the_keys_of_its_release() {
         const PARALLEL: &str = "PARALLEL_LEDGER_APPLY";
         const EXPERIMENTAL: &str = "EXPERIMENTAL_PARALLEL_LEDGER_APPLY";
-        let (yes, no) = (Some(true), Some(false));
+
         for (version, key, expected) in [
-            ("22.1.0", PARALLEL, no),
-            ("22.1.0", EXPERIMENTAL, no),
-            ("22.2.0", EXPERIMENTAL, yes),
-            ("24.1.0", PARALLEL, no),
-            ("24.1.0", EXPERIMENTAL, yes),
-            ("25.0.1", PARALLEL, no),
-            ("25.1.0", PARALLEL, yes),
+            ("22.1.0", PARALLEL, Some(false)),
+            ("22.1.0", EXPERIMENTAL, Some(false)),
+            ("22.2.0", EXPERIMENTAL, Some(true)),
+            ("24.1.0", PARALLEL, Some(false)),
+            ("24.1.0", EXPERIMENTAL, Some(true)),
+            ("25.0.1", PARALLEL, Some(false)),
+            ("25.1.0", PARALLEL, Some(true)),
             // An unlisted patch release counts as the listed one before it.
-            ("25.1.2", PARALLEL, yes),
-            ("v25.2.0", PARALLEL, yes),
-            ("26.0.1-3109.e78c97ed0.jammy", PARALLEL, yes),
-            ("26", PARALLEL, yes),
+            ("25.1.2", PARALLEL, Some(true)),
+            ("v25.2.0", PARALLEL, Some(true)),
+            ("26.0.1-3109.e78c97ed0.jammy", PARALLEL, Some(true)),
+            ("26", PARALLEL, Some(true)),
             // A release newer than the list knows the keys of the newest one, and perhaps more, but no removed ones.
-            ("99.0.0", PARALLEL, yes),
+            ("99.0.0", PARALLEL, Some(true)),
             ("99.0.0", "KEY_OF_TOMORROW", None),
-            ("99.0.0", "EXPERIMENTAL_BUCKETLIST_DB", no),
-            ("26.0.1", "KEY_OF_TOMORROW", no),
+            ("99.0.0", "EXPERIMENTAL_BUCKETLIST_DB", Some(false)),
+            ("26.0.1", "KEY_OF_TOMORROW", Some(false)),
             ("26.9.0", "NTP_DRIFT_CHECK_SERVER", None),
-            ("26.1.0", "NTP_DRIFT_CHECK_SERVER", no),
-            ("27.1.0", "NTP_DRIFT_CHECK_SERVER", yes),
-            ("26.1.0", "IGNORE_MESSAGE_LIMITS_FOR_TESTING", no),
+            ("26.1.0", "NTP_DRIFT_CHECK_SERVER", Some(false)),
+            ("27.1.0", "NTP_DRIFT_CHECK_SERVER", Some(true)),
+            ("26.1.0", "IGNORE_MESSAGE_LIMITS_FOR_TESTING", Some(false)),
             (
                 "26.1.0-3315.a1b2c3d4e.noble-buildtests",
                 "IGNORE_MESSAGE_LIMITS_FOR_TESTING",
-                yes,
+                Some(true),
             ),
             ("latest", PARALLEL, None),
             ("18.5.0", PARALLEL, None),
@@ -208,8 +208,8 @@ mod tests {
     }
 
     #[test]
-    fn a_release_is_written_as_it_was_given() {
-        for (tag, text) in [
+    fn release_from_tag_keeps_only_the_version_number() {
+        for (tag, expected) in [
             ("v26.0.1-3109.e78c97ed0.jammy", "26.0.1"),
             ("26.0.1@sha256:5c5c", "26.0.1"),
             ("26.0.0rc1-3000.e78c97ed0.jammy", "26.0.0"),
@@ -217,13 +217,19 @@ mod tests {
             ("26", "26"),
             ("26.1", "26.1"),
         ] {
-            assert_eq!(Release::from_tag(tag).unwrap().to_string(), text);
+            assert_eq!(Release::from_tag(tag).expect(tag).to_string(), expected, "{tag}");
         }
-        assert!(
-            ["", "latest", "26.x", "4294967296.0.0"]
-                .iter()
-                .all(|tag| Release::from_tag(tag).is_none())
-        );
+    }
+
+    #[test]
+    fn tag_without_valid_version_number_is_no_release() {
+        for tag in ["", "latest", "26.x", "4294967296.0.0"] {
+            assert!(Release::from_tag(tag).is_none(), "{tag}");
+        }
+    }
+
+    #[test]
+    fn major_only_release_sorts_after_all_its_minor_releases() {
         assert!(Release::from_tag("26") > Release::from_tag("26.9.9"));
     }
 }

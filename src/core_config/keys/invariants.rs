@@ -215,25 +215,35 @@ pub(super) fn enables(entries: &[&str], name: &str, version: Keys) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core_config::fixtures::assert_only_message;
 
     #[test]
-    fn a_pattern_must_mean_an_invariant_that_no_other_means() {
-        for (texts, version, word) in [
-            (&["ConservationOfLumens"][..], "26.1.0", ""),
-            (&["conservationoflumens", "LedgerEntryIsValid"], "26.1.0", ""),
-            (&["Conservation.*"], "26.1.0", ""),
-            (&["(?!BucketList|Events).*"], "26.1.0", ""),
-            (&["(?!BucketList)(?!Events).*"], "26.1.0", ""),
-            (&["(Conservation|Constant).*"], "26.1.0", ""),
-            (&["(?:Conservation|Constant).*"], "26.1.0", ""),
-            (
-                &["Conservation"],
-                "26.1.0",
-                "none of the invariants of stellar-core 26.1.0",
-            ),
-            (&["Conservation"], "99.0.0", ""),
-            (&["Conservation"], "latest", ""),
-            (&["ArchivedStateConsistency"], "24.1.0", ""),
+    fn patterns_are_accepted_when_they_match_distinct_invariants() {
+        for (patterns, version) in [
+            (&["ConservationOfLumens"][..], "26.1.0"),
+            (&["conservationoflumens", "LedgerEntryIsValid"], "26.1.0"),
+            (&["Conservation.*"], "26.1.0"),
+            (&["(?!BucketList|Events).*"], "26.1.0"),
+            (&["(?!BucketList)(?!Events).*"], "26.1.0"),
+            (&["(Conservation|Constant).*"], "26.1.0"),
+            (&["(?:Conservation|Constant).*"], "26.1.0"),
+            (&["ArchivedStateConsistency"], "24.1.0"),
+            // An unknown release may have other invariants.
+            (&["Conservation"], "99.0.0"),
+            (&["Conservation"], "latest"),
+            // stellar-core decides about syntax that this parser does not support.
+            (&["(?=Con).*", "\\w+", "(?!(a|b)).*", "(a{1000}){1000}"], "26.1.0"),
+            (&["(?!Con)x|Con.*"], "26.1.0"),
+        ] {
+            assert_eq!(problems(patterns, Keys::of(version)), [""; 0], "{patterns:?} {version}");
+        }
+    }
+
+    #[test]
+    fn pattern_is_refused_when_invalid_unmatched_or_overlapping() {
+        #[rustfmt::skip]
+        let cases = [
+            (&["Conservation"][..], "26.1.0", "none of the invariants of stellar-core 26.1.0"),
             (&["ArchivedStateConsistency"], "24.0.0", "none of the invariants"),
             (&["BucketListStateConsistency"], "25.1.3", "none of the invariants"),
             (&["(?!.*).*"], "26.1.0", "none of the invariants"),
@@ -243,27 +253,18 @@ mod tests {
             (&["a)(b"], "26.1.0", "not a regular expression"),
             (&["(?i)conservation.*"], "26.1.0", "not a regular expression"),
             (&[""], "26.1.0", "empty"),
-            (
-                &["Conservation.*", "ConservationOfLumens"],
-                "26.1.0",
-                "enables ConservationOfLumens",
-            ),
-            // stellar-core decides about syntax that this parser does not support.
-            (&["(?=Con).*", "\\w+", "(?!(a|b)).*", "(a{1000}){1000}"], "26.1.0", ""),
-            (&["(?!Con)x|Con.*"], "26.1.0", ""),
-        ] {
-            let problems = problems(texts, Keys::of(version));
-            let is_right = match word {
-                "" => problems.is_empty(),
-                word => problems.len() == 1 && problems[0].contains(word),
-            };
-            assert!(is_right, "{texts:?} {version}: {problems:?}");
+            (&["Conservation.*", "ConservationOfLumens"], "26.1.0", "enables ConservationOfLumens"),
+        ];
+        for (patterns, version, expected) in cases {
+            let problems = problems(patterns, Keys::of(version));
+
+            assert_only_message((patterns, version), &problems, Some(expected));
         }
     }
 
     #[test]
-    fn what_a_pattern_switches_on_depends_on_the_release() {
-        for (text, version, expected) in [
+    fn pattern_enables_invariant_only_if_it_matches_and_release_has_it() {
+        for (pattern, version, expected) in [
             (".*", "26.1.0", true),
             (".*", "latest", true),
             (".*", "22.4.1", false),
@@ -272,11 +273,9 @@ mod tests {
             ("eventsareconsistentwithentrydiffs", "23.0.0", true),
             ("\\w+", "23.0.0", false),
         ] {
-            assert_eq!(
-                enables(&[text], EVENTS, Keys::of(version)),
-                expected,
-                "{text} {version}"
-            );
+            let is_enabled = enables(&[pattern], EVENTS, Keys::of(version));
+
+            assert_eq!(is_enabled, expected, "{pattern} {version}");
         }
         assert!(!enables(&[".*"], EVENTS, Keys::Listed));
     }

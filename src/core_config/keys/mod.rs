@@ -207,13 +207,14 @@ pub(super) fn describe_value(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core_config::fixtures::assert_only_message;
 
-    fn of(key: &str, keys: Keys) -> Vec<String> {
+    fn problems_when_true(key: &str, keys: Keys) -> Vec<String> {
         problems(key, &Value::Boolean(true), keys)
     }
 
     #[test]
-    fn the_table_holds_what_we_name() {
+    fn key_table_lists_all_reserved_and_quorum_keys() {
         for (key, _) in RESERVED_KEYS {
             assert!(is_known(key), "{key}");
         }
@@ -223,100 +224,89 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_refused_and_what_was_meant_is_named() {
-        for (key, word) in [
+    fn unknown_key_is_refused_with_suggestion_of_similar_key() {
+        for (key, expected) in [
             ("log_color", "did you mean LOG_COLOR?"),
             ("LOG_COLOUR", "did you mean LOG_COLOR?"),
             ("NOT_A_KEY", "remove it"),
             ("", "remove it"),
         ] {
-            for keys in [Keys::Listed, Keys::of("26.1.0")] {
-                let problems = of(key, keys);
-                assert!(problems.len() == 1 && problems[0].contains(word), "{key}: {problems:?}");
+            for version in [Keys::Listed, Keys::of("26.1.0")] {
+                assert_only_message((key, version), &problems_when_true(key, version), Some(expected));
             }
         }
-        // What this release does not know is not what was meant.
-        let problems = of("PARALLEL_LEDGER_APLY", Keys::of("24.0.0"));
+    }
+
+    #[test]
+    fn key_of_later_release_is_not_suggested() {
+        let problems = problems_when_true("PARALLEL_LEDGER_APLY", Keys::of("24.0.0"));
+
         assert!(problems[0].contains("remove it"), "{problems:?}");
     }
 
     #[test]
-    fn a_newer_one_may_know_a_key_that_is_not_listed() {
-        for keys in [Keys::PerhapsMore, Keys::of("99.0.0"), Keys::of("26.9.0")] {
-            for key in ["NOT_A_KEY", "EMIT_LEDGER_CLOSE_META_EXT_V2"] {
-                assert_eq!(of(key, keys), Vec::<String>::new(), "{keys:?}");
-                assert!(warning(key, &Value::Boolean(true), keys).is_some(), "{keys:?} {key}");
+    fn unknown_release_warns_about_unlisted_keys_but_refuses_typos() {
+        let unlisted = ["NOT_A_KEY", "EMIT_LEDGER_CLOSE_META_EXT_V2"];
+        let typos = [
+            "log_color",
+            "LOGCOLOR",
+            "LOG_COLOUR",
+            "PEER_PROT",
+            "not_a_key",
+            "NOT A KEY",
+        ];
+        let enabled = Value::Boolean(true);
+
+        for version in [Keys::PerhapsMore, Keys::of("99.0.0"), Keys::of("26.9.0")] {
+            for key in unlisted {
+                assert_eq!(problems_when_true(key, version), [""; 0], "{version:?} {key}");
+                assert!(warning(key, &enabled, version).is_some(), "{version:?} {key}");
             }
-            for key in [
-                "log_color",
-                "LOGCOLOR",
-                "LOG_COLOUR",
-                "PEER_PROT",
-                "not_a_key",
-                "NOT A KEY",
-            ] {
-                assert_eq!(of(key, keys).len(), 1, "{keys:?} {key}");
-                assert_eq!(warning(key, &Value::Boolean(true), keys), None, "{keys:?} {key}");
+            for key in typos {
+                assert_eq!(problems_when_true(key, version).len(), 1, "{version:?} {key}");
+                assert_eq!(warning(key, &enabled, version), None, "{version:?} {key}");
             }
         }
     }
 
     #[test]
-    fn what_is_accepted_and_has_no_effect_is_told() {
+    fn accepted_key_gets_warning_when_ignored_or_possibly_unsupported() {
+        let enabled = Value::Boolean(true);
+        let number = Value::Integer(1);
         let path = Value::String("/data/p23.csv".to_owned());
-        let on = Value::Boolean(true);
-        let file = "PATH_TO_PROTOCOL_23_CORRUPTION_FILE";
-        for (key, value, version, word) in [
+        let empty = Value::String(String::new());
+
+        #[rustfmt::skip]
+        let cases = [
+            ("EXPERIMENTAL_PARALLEL_LEDGER_APPLY", &enabled, "26.1.0", Some("use PARALLEL_LEDGER_APPLY")),
+            ("EXPERIMENTAL_PARALLEL_LEDGER_APPLY", &enabled, "24.1.0", None),
+            ("AUTOMATIC_MAINTENANCE_COUNT", &number, "26.1.0", Some("ignores AUTOMATIC_MAINTENANCE_COUNT: remove")),
             (
-                "EXPERIMENTAL_PARALLEL_LEDGER_APPLY",
-                &on,
-                "26.1.0",
-                "use PARALLEL_LEDGER_APPLY",
+                "EXPERIMENTAL_BUCKETLIST_DB", &enabled, "latest",
+                Some("was removed in stellar-core 23.0.0: remove it, unless"),
             ),
-            ("EXPERIMENTAL_PARALLEL_LEDGER_APPLY", &on, "24.1.0", ""),
-            (
-                "AUTOMATIC_MAINTENANCE_COUNT",
-                &Value::Integer(1),
-                "26.1.0",
-                "ignores AUTOMATIC_MAINTENANCE_COUNT: remove",
-            ),
-            (
-                "EXPERIMENTAL_BUCKETLIST_DB",
-                &on,
-                "latest",
-                "was removed in stellar-core 23.0.0: remove it, unless",
-            ),
-            (
-                "IGNORE_MESSAGE_LIMITS_FOR_TESTING",
-                &on,
-                "latest",
-                "builds of stellar-core for tests",
-            ),
-            (
-                "NTP_DRIFT_CHECK_SERVER",
-                &path,
-                "26.9.0",
-                "was added in stellar-core 27.1.0",
-            ),
-            ("LOG_COLOR", &on, "latest", ""),
-            ("LOG_COLOR", &on, "26.1.0", ""),
-            ("LOG_COLOR", &on, "99.0.0", ""),
-            (file, &path, "26.1.0", "without that file"),
-            (file, &Value::String(String::new()), "26.1.0", ""),
-        ] {
-            let told = warning(key, value, Keys::of(version)).unwrap_or_default();
-            assert!(
-                told.contains(word) && told.is_empty() == word.is_empty(),
-                "{key} {version}: {told}"
-            );
+            ("IGNORE_MESSAGE_LIMITS_FOR_TESTING", &enabled, "latest", Some("builds of stellar-core for tests")),
+            ("NTP_DRIFT_CHECK_SERVER", &path, "26.9.0", Some("was added in stellar-core 27.1.0")),
+            ("LOG_COLOR", &enabled, "latest", None),
+            ("LOG_COLOR", &enabled, "26.1.0", None),
+            ("LOG_COLOR", &enabled, "99.0.0", None),
+            ("PATH_TO_PROTOCOL_23_CORRUPTION_FILE", &path, "26.1.0", Some("without that file")),
+            ("PATH_TO_PROTOCOL_23_CORRUPTION_FILE", &empty, "26.1.0", None),
+        ];
+        for (key, value, version, expected) in cases {
+            let warning = warning(key, value, Keys::of(version));
+
+            assert_only_message((key, value, version), warning.as_slice(), expected);
         }
     }
 
+    /// Release 28 is provisional: the key table knows only its development version.
     #[test]
-    fn a_provisional_release_adds_keys_and_refuses_none() {
+    fn provisional_release_accepts_added_keys_and_only_warns_about_others() {
         let added = "FORCE_OLD_STYLE_PREPARE_START_TRIGGER_TIMER";
         let removed = "EXPERIMENTAL_TRIGGER_TIMER";
-        for (key, version, words) in [
+
+        for (key, version, expected_warning) in [
             (added, "28.0.0", None),
             (added, "30.0.0", None),
             (removed, "27.1.0", None),
@@ -326,13 +316,14 @@ mod tests {
             let version = Keys::of(version);
             let warning = warning(key, &Value::Boolean(true), version);
 
-            assert_eq!(of(key, version), [""; 0]);
-            assert_eq!(version.knows(key), words.is_none().then_some(true), "{key} {version}");
-            assert_eq!(warning.is_some(), words.is_some(), "{key} {version}");
-            assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()));
+            assert_eq!(problems_when_true(key, version), [""; 0], "{key} {version}");
+            assert_only_message((key, version), warning.as_slice(), expected_warning);
+            let is_known = expected_warning.is_none().then_some(true);
+            assert_eq!(version.knows(key), is_known, "{key} {version}");
         }
 
-        assert!(of(added, Keys::of("27.1.0")).concat().contains("added in 28.0.0"));
+        let problems_before_release = problems_when_true(added, Keys::of("27.1.0"));
+        assert!(problems_before_release.concat().contains("added in 28.0.0"));
         assert!(Keys::of("28").newer_warning().unwrap().contains("provisional"));
     }
 }

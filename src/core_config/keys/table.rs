@@ -243,42 +243,60 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_sorted_and_every_line_of_it_is_read() {
+    fn every_line_of_the_key_table_parses() {
         assert_eq!(TABLE.rows.len(), data_lines(TEXT).count());
         assert!(TABLE.rows.len() > 250 && TABLE.releases.len() > 40);
-        assert!(releases().is_sorted_by(|one, next| one < next));
-        for pair in TABLE.rows.windows(2) {
-            let [one, next] = pair else { unreachable!() };
-            assert!((one.name, one.since) < (next.name, next.since), "{one:?} {next:?}");
-            if one.name == next.name {
-                assert!(one.until.is_some_and(|until| until <= next.since), "{one:?} {next:?}");
-            }
-        }
-        for row in &TABLE.rows {
-            let named = |release: &Release| releases().contains(release) || provisional_release() == Some(*release);
-            assert!(named(&row.since) && row.until.as_ref().is_none_or(named), "{row:?}");
-            assert!(row.until.is_none_or(|until| row.since < until), "{row:?}");
-            let bounded = matches!(row.kind, Kind::Int | Kind::Ints);
-            assert!(!bounded || row.min.is_some() && row.max.is_some(), "{row:?}");
-        }
-        assert!(rows("KEY_OF_TOMORROW").is_empty() && rows("").is_empty() && rows("~").is_empty());
-        assert_eq!(rows("EXPERIMENTAL_PARALLEL_LEDGER_APPLY").len(), 2);
     }
 
     #[test]
-    fn a_row_in_another_form_is_none() {
+    fn releases_and_rows_are_sorted_without_overlap() {
+        assert!(releases().is_sorted_by(|release, next| release < next));
+        for pair in TABLE.rows.windows(2) {
+            let [row, next] = pair else { unreachable!() };
+            assert!((row.name, row.since) < (next.name, next.since), "{pair:?}");
+            if row.name == next.name {
+                assert!(row.until.is_some_and(|until| until <= next.since), "{pair:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_row_has_valid_release_range_and_integer_bounds() {
+        let is_listed = |release: &Release| releases().contains(release) || provisional_release() == Some(*release);
+
+        for row in &TABLE.rows {
+            assert!(is_listed(&row.since), "{row:?}");
+            assert!(row.until.as_ref().is_none_or(is_listed), "{row:?}");
+            assert!(row.until.is_none_or(|until| row.since < until), "{row:?}");
+            if matches!(row.kind, Kind::Int | Kind::Ints) {
+                assert!(row.min.is_some() && row.max.is_some(), "{row:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn lookup_returns_all_rows_of_a_key_and_none_for_unknown_key() {
+        assert_eq!(rows("EXPERIMENTAL_PARALLEL_LEDGER_APPLY").len(), 2);
+        for unknown_key in ["KEY_OF_TOMORROW", "", "~"] {
+            assert!(rows(unknown_key).is_empty(), "{unknown_key}");
+        }
+    }
+
+    #[test]
+    fn malformed_row_does_not_parse() {
         assert!(Row::parse("A\tbool\t-\t-\t19.0.0\t-\t-").is_some());
-        for line in [
-            "",
-            "A\tbool",
-            "A\tword\t-\t-\t19.0.0\t-\t-",
-            "A\tint\tx\t-\t19.0.0\t-\t-",
-            "A\tbool\t-\t-\tx\t-\t-",
-            "A\tbool\t-\t-\t19.0.0\tx\t-",
-            "A\tbool\t-\t-\t19.0.0\t-\tx",
-            "A\tbool\t-\t-\t19.0.0\t-\t-\t-",
+
+        for (case, line) in [
+            ("empty", ""),
+            ("too few columns", "A\tbool"),
+            ("unknown type", "A\tword\t-\t-\t19.0.0\t-\t-"),
+            ("invalid min", "A\tint\tx\t-\t19.0.0\t-\t-"),
+            ("invalid since", "A\tbool\t-\t-\tx\t-\t-"),
+            ("invalid until", "A\tbool\t-\t-\t19.0.0\tx\t-"),
+            ("invalid last column", "A\tbool\t-\t-\t19.0.0\t-\tx"),
+            ("too many columns", "A\tbool\t-\t-\t19.0.0\t-\t-\t-"),
         ] {
-            assert!(Row::parse(line).is_none(), "{line}");
+            assert!(Row::parse(line).is_none(), "{case}");
         }
     }
 }

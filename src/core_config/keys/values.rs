@@ -216,30 +216,34 @@ mod tests {
     use crate::core_config::keys::problems;
 
     #[test]
-    fn values_are_held_to_the_type_that_stellar_core_reads() {
-        let good = "TARGET_PEER_CONNECTIONS=8\nMAX_ADDITIONAL_PEER_CONNECTIONS=-1\nFLOOD_OP_RATE_PER_LEDGER=1\n\
-                    COMMANDS=['ll?level=info']\nLOG_COLOR=true\nPREFERRED_PEERS=['a:1']\n\
-                    FLOOD_ARB_TX_DAMPING_FACTOR=1.0\nLOADGEN_BYTE_COUNT_FOR_TESTING=[0, 4294967295]\n\
-                    BACKGROUND_EVICTION_SCAN='x'";
-        for (key, value) in &good.parse::<toml::Table>().unwrap() {
-            assert_eq!(problems(key, value, Keys::of("26.1.0")), Vec::<String>::new());
-        }
-        let bad = "TARGET_PEER_CONNECTIONS=0\nMAX_PENDING_CONNECTIONS=65536\nFLOOD_OP_RATE_PER_LEDGER=0.0\n\
-                   FLOOD_ARB_TX_DAMPING_FACTOR=1.1\nCOMMANDS='ll'\nLOG_COLOR='true'\nPREFERRED_PEERS=['::1']\n\
-                   WORKER_THREADS=1\nINVARIANT_CHECKS=[1]\nLOADGEN_BYTE_COUNT_FOR_TESTING=[4294967296]";
-        for (key, value) in &bad.parse::<toml::Table>().unwrap() {
-            assert_eq!(problems(key, value, Keys::of("26.1.0")).len(), 1, "{key}");
-            assert_eq!(
-                problems(key, value, Keys::Listed).len(),
-                usize::from(key != "WORKER_THREADS"),
-                "{key}"
-            );
+    fn value_of_correct_type_and_range_is_accepted() {
+        let config = "TARGET_PEER_CONNECTIONS=8\nMAX_ADDITIONAL_PEER_CONNECTIONS=-1\nFLOOD_OP_RATE_PER_LEDGER=1\n\
+                      COMMANDS=['ll?level=info']\nLOG_COLOR=true\nPREFERRED_PEERS=['a:1']\n\
+                      FLOOD_ARB_TX_DAMPING_FACTOR=1.0\nLOADGEN_BYTE_COUNT_FOR_TESTING=[0, 4294967295]\n\
+                      BACKGROUND_EVICTION_SCAN='x'";
+
+        for (key, value) in &config.parse::<toml::Table>().unwrap() {
+            assert_eq!(problems(key, value, Keys::of("26.1.0")), [""; 0], "{key}");
         }
     }
 
     #[test]
-    fn a_float_that_stellar_core_cannot_read_or_use_is_refused() {
-        for (number, is_good) in [
+    fn value_of_wrong_type_or_out_of_range_is_refused() {
+        let config = "TARGET_PEER_CONNECTIONS=0\nMAX_PENDING_CONNECTIONS=65536\nFLOOD_OP_RATE_PER_LEDGER=0.0\n\
+                      FLOOD_ARB_TX_DAMPING_FACTOR=1.1\nCOMMANDS='ll'\nLOG_COLOR='true'\nPREFERRED_PEERS=['::1']\n\
+                      WORKER_THREADS=1\nINVARIANT_CHECKS=[1]\nLOADGEN_BYTE_COUNT_FOR_TESTING=[4294967296]";
+
+        for (key, value) in &config.parse::<toml::Table>().unwrap() {
+            assert_eq!(problems(key, value, Keys::of("26.1.0")).len(), 1, "{key}");
+            // `Keys::Listed` accepts what any release accepts, and old releases allow a single worker thread.
+            let expected_count = usize::from(key != "WORKER_THREADS");
+            assert_eq!(problems(key, value, Keys::Listed).len(), expected_count, "{key}");
+        }
+    }
+
+    #[test]
+    fn float_is_refused_when_negative_too_large_or_too_small() {
+        for (number, is_accepted) in [
             ("9e18", true),
             ("2.3e-308", true),
             ("1e19", false),
@@ -250,12 +254,14 @@ mod tests {
             ("nan", false),
         ] {
             let document: toml::Table = format!("FLOOD_OP_RATE_PER_LEDGER={number}").parse().unwrap();
+
             let problems = problems(
                 "FLOOD_OP_RATE_PER_LEDGER",
                 &document["FLOOD_OP_RATE_PER_LEDGER"],
                 Keys::of("26.1.0"),
             );
-            assert_eq!(problems.is_empty(), is_good, "{number}: {problems:?}");
+
+            assert_eq!(problems.is_empty(), is_accepted, "{number}: {problems:?}");
         }
     }
 }

@@ -96,22 +96,24 @@ mod tests {
     use jiff::Timestamp;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use serde_json::json;
-    use stellar_strkey::ed25519::PublicKey;
 
     use super::*;
     use crate::core_config::base_config;
+    use crate::core_config::fixtures::public_key;
     use crate::core_config::quorum::parse_quorum;
     use crate::crd::{QuorumSource, QuorumStatus, StellarNodeSpec};
 
     #[test]
-    fn an_oversized_stored_config_is_refused() {
-        let set = serde_json::json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": [] });
-        let result = super::replace_in_config(&"[[a]]\n".repeat(100_000), &serde_json::from_value(set).unwrap());
-        assert!(matches!(result, Err(super::ConfigError::TooLarge { .. })));
+    fn replace_in_config_refuses_oversized_config() {
+        let set = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": [] });
+
+        let result = replace_in_config(&"[[a]]\n".repeat(100_000), &serde_json::from_value(set).unwrap());
+
+        assert!(matches!(result, Err(ConfigError::TooLarge { .. })));
     }
 
     #[test]
-    fn a_status_that_the_operator_did_not_write_is_refused() {
+    fn forged_quorum_set_in_status_is_refused() {
         let quorum = |validators: &[&str]| GroupQuorum {
             from: QuorumSource::Group,
             threshold_percent: None,
@@ -122,40 +124,42 @@ mod tests {
             }),
             is_alone: false,
         };
+
         for forged in [&[][..], &["\"]\nNODE_SEED=\"S"]] {
             let problems = parse_quorum(&settings(&quorum(forged)), None).problems;
+
             assert!(!problems.is_empty(), "{forged:?}");
         }
     }
 
     #[test]
-    fn stellar_core_accepts_each_made_set() {
+    fn generated_set_of_any_size_and_threshold_gives_valid_config() {
         for count in 0..=9_u8 {
             for percent in 51..=100_u8 {
+                let case = format!("{count} validators at {percent} %");
                 let mut spec: StellarNodeSpec = serde_json::from_value(json!({
                     "nodeType": "Validator", "network": "Ours ; 2026", "version": "26.1.0",
                     "validatorConfig": { "seedSecretRef": "seed", "quorum": { "from": "Group", "thresholdPercent": percent } },
                 }))
                 .unwrap();
-                let keys: Vec<String> = (1..=count)
-                    .map(|key| PublicKey([key; 32]).to_string().as_str().to_owned())
-                    .collect();
+                let keys: Vec<String> = (1..=count).map(public_key).collect();
+                let has_set = count > 0;
                 let quorum = spec.validator_config.as_mut().unwrap().quorum.as_mut().unwrap();
-                quorum.made = (count > 0).then(|| QuorumStatus {
+                quorum.made = has_set.then(|| QuorumStatus {
                     since: Time(Timestamp::UNIX_EPOCH),
                     threshold_percent: percent,
                     validators: keys.clone(),
                 });
-                let made = fingerprint(&settings(quorum));
-                let base = base_config(&spec).unwrap_or_else(|error| panic!("{count} at {percent} %: {error:?}"));
-                assert_eq!(base.contains("QUORUM_SET"), count > 0);
-                assert_eq!(fingerprint(&base.parse().unwrap()), made.filter(|_| count > 0));
-                let set = keys.first().and_then(|own| QuorumSet::of_validator(&spec, own));
-                assert_eq!(
-                    set.map(|set| set.entry_count()),
-                    keys.first().map(|_| keys.len()),
-                    "{count} at {percent} %"
-                );
+                let expected_fingerprint = fingerprint(&settings(quorum)).filter(|_| has_set);
+
+                let base = base_config(&spec).expect(&case);
+
+                assert_eq!(base.contains("QUORUM_SET"), has_set, "{case}");
+                assert_eq!(fingerprint(&base.parse().unwrap()), expected_fingerprint, "{case}");
+                if let Some(local_key) = keys.first() {
+                    let set = QuorumSet::of_validator(&spec, local_key).expect(&case);
+                    assert_eq!(set.entry_count(), keys.len(), "{case}");
+                }
             }
         }
     }

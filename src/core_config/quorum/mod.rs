@@ -15,7 +15,7 @@ mod names;
 pub(crate) mod organisation;
 mod own_entry;
 #[cfg(test)]
-pub(super) mod quorum_tests;
+mod quorum_tests;
 pub(crate) mod set;
 pub(crate) mod split;
 pub(crate) mod table;

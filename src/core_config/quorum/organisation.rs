@@ -35,28 +35,29 @@ mod tests {
 
     use super::*;
 
-    const OURS: &str = "GBI2KINHSPOFB5ALF2YS62TGG4QFTOSODEPR5YOEJ5MN7DK3W4A2BA2I";
-    const THEIRS: &str = "GAR66O2DGVMK2YQASQ3VJRNIR7PMFZZFNR6A67C7SYB2WRUJ6BYMV4QE";
+    const KEY_A: &str = "GBI2KINHSPOFB5ALF2YS62TGG4QFTOSODEPR5YOEJ5MN7DK3W4A2BA2I";
+    const KEY_B: &str = "GAR66O2DGVMK2YQASQ3VJRNIR7PMFZZFNR6A67C7SYB2WRUJ6BYMV4QE";
 
     #[test]
-    fn only_valid_keys_of_the_own_home_domain_are_members() {
+    fn members_are_validators_with_same_home_domain_and_valid_key() {
         let entry =
             |name, domain, key| format!("[[VALIDATORS]]\nNAME='{name}'\nHOME_DOMAIN='{domain}'\nPUBLIC_KEY='{key}'\n");
         let set =
-            entry("one", "a.example", OURS) + &entry("two", "b.example", THEIRS) + &entry("x", "a.example", "G,G");
-        for (home, set, names) in [
-            (Some("a.example"), set.clone(), "one"),
-            (
-                Some("b.example"),
-                format!("\u{feff}{}", set.replace('\n', "\r\n")),
-                "two",
-            ),
-            (Some("c.example"), set.clone(), ""),
-            (None, set, ""),
-            (Some("a.example"), "[[".to_owned(), ""),
+            entry("one", "a.example", KEY_A) + &entry("two", "b.example", KEY_B) + &entry("x", "a.example", "G,G");
+        let windows_set = format!("\u{feff}{}", set.replace('\n', "\r\n"));
+
+        for (case, home_domain, quorum_set, expected_names) in [
+            ("one valid and one invalid key", Some("a.example"), set.as_str(), "one"),
+            ("byte order mark and CRLF", Some("b.example"), &windows_set, "two"),
+            ("domain without entries", Some("c.example"), &set, ""),
+            ("no home domain", None, &set, ""),
+            ("invalid TOML", Some("a.example"), "[[", ""),
         ] {
-            let config = serde_json::from_value(json!({ "homeDomain": home, "quorumSet": set })).unwrap();
-            assert_eq!(members(&config).into_values().collect::<String>(), names, "{home:?}");
+            let config = json!({ "homeDomain": home_domain, "quorumSet": quorum_set });
+
+            let members = members(&serde_json::from_value(config).unwrap());
+
+            assert_eq!(members.into_values().collect::<String>(), expected_names, "{case}");
         }
     }
 }

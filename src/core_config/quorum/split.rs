@@ -64,7 +64,8 @@ fn largest_quorum<'a>(sets: &[(&'a str, &QuorumSet)], mask: usize) -> Option<BTr
 mod tests {
     use super::*;
 
-    fn flat(threshold: usize, keys: &str) -> QuorumSet {
+    /// Each letter of `keys` is a validator.
+    fn flat_set(threshold: usize, keys: &str) -> QuorumSet {
         QuorumSet {
             threshold,
             validators: keys.chars().map(String::from).collect(),
@@ -72,28 +73,28 @@ mod tests {
         }
     }
 
-    fn of<'a>(keys: &'a [&'a str], sets: &'a [QuorumSet]) -> Option<(String, String)> {
-        let sets: Vec<_> = keys.iter().copied().zip(sets).collect();
-        let (one, other) = find_disjoint_quorums(&sets)?;
-        let text = |side: BTreeSet<&str>| side.into_iter().collect::<String>();
-        Some((text(one), text(other)))
+    /// Gives the `sets` to the validators `a`, `b` and so on, and returns two disjoint quorums, such as `ab | cd`.
+    fn disjoint_quorums(sets: &[QuorumSet]) -> Option<String> {
+        let sets: Vec<_> = ["a", "b", "c", "d"].into_iter().zip(sets).collect();
+        let (first, second) = find_disjoint_quorums(&sets)?;
+        let names = |quorum: BTreeSet<&str>| quorum.into_iter().collect::<String>();
+        Some(format!("{} | {}", names(first), names(second)))
     }
 
     #[test]
-    fn a_network_splits_where_quorums_need_not_meet() {
-        let keys = ["a", "b", "c", "d"];
-        let with = |set: QuorumSet| vec![set; 4];
-        assert_eq!(of(&keys, &with(flat(3, "abcd"))), None);
-        assert_eq!(
-            of(&keys, &with(flat(2, "abcd"))),
-            Some(("ab".to_owned(), "cd".to_owned()))
-        );
-        let pairs = [flat(2, "ab"), flat(2, "ab"), flat(2, "cd"), flat(2, "cd")];
-        assert_eq!(of(&keys, &pairs), Some(("ab".to_owned(), "cd".to_owned())));
-        // Who trusts only itself is a quorum, and the rest goes on without it.
-        let alone = [flat(1, "a"), flat(2, "bcd"), flat(2, "bcd"), flat(2, "bcd")];
-        assert_eq!(of(&keys, &alone), Some(("a".to_owned(), "bcd".to_owned())));
-        assert_eq!(of(&keys[..1], &alone[..1]), None);
-        assert_eq!(of(&[], &[]), None);
+    fn disjoint_quorums_are_found_when_quorum_sets_allow_a_split() {
+        let two_pairs = [vec![flat_set(2, "ab"); 2], vec![flat_set(2, "cd"); 2]].concat();
+        let a_alone = [vec![flat_set(1, "a")], vec![flat_set(2, "bcd"); 3]].concat();
+
+        for (case, sets, expected) in [
+            ("3 of 4", vec![flat_set(3, "abcd"); 4], None),
+            ("2 of 4", vec![flat_set(2, "abcd"); 4], Some("ab | cd")),
+            ("two separate pairs", two_pairs, Some("ab | cd")),
+            ("a trusts only itself", a_alone, Some("a | bcd")),
+            ("single validator", vec![flat_set(1, "a")], None),
+            ("no validators", vec![], None),
+        ] {
+            assert_eq!(disjoint_quorums(&sets).as_deref(), expected, "{case}");
+        }
     }
 }

@@ -335,7 +335,7 @@ impl QuorumSet {
 mod tests {
     use super::*;
 
-    fn flat(threshold: usize, count: usize) -> QuorumSet {
+    fn flat_set(threshold: usize, count: usize) -> QuorumSet {
         QuorumSet {
             threshold,
             validators: (0..count).map(|i| format!("V{i}")).collect(),
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn thresholds_are_those_of_stellar_core() {
+    fn safe_thresholds_match_stellar_core() {
         for (entries, byzantine, majority) in [
             (1, 1, 1),
             (2, 2, 2),
@@ -355,33 +355,43 @@ mod tests {
             (7, 5, 4),
             (10, 7, 6),
         ] {
-            let set = flat(0, entries);
+            let set = flat_set(0, entries);
+
             assert_eq!(set.safe_threshold(ThresholdLevel::Byzantine), byzantine, "{entries}");
             assert_eq!(
                 set.safe_threshold(ThresholdLevel::SimpleMajority),
                 majority,
                 "{entries}"
             );
-            assert_eq!(set.safe_threshold(ThresholdLevel::All), entries);
+            assert_eq!(set.safe_threshold(ThresholdLevel::All), entries, "{entries}");
         }
     }
 
     #[test]
-    fn what_blocks_a_set_is_counted_in_validators() {
-        assert_eq!(flat(3, 4).min_failures_to_block(), 2);
-        assert_eq!(flat(3, 3).min_failures_to_block(), 1);
+    fn min_failures_to_block_counts_validators_in_inner_sets() {
         let nested = QuorumSet {
             threshold: 2,
             validators: Vec::new(),
-            inner: vec![flat(2, 3), flat(3, 5), flat(1, 4)],
+            inner: vec![flat_set(2, 3), flat_set(3, 5), flat_set(1, 4)],
         };
-        assert_eq!(nested.min_failures_to_block(), 5);
-        assert!(flat(3, 4).is_blocked_by(&BTreeSet::from(["V0", "V3"])));
-        assert!(!flat(3, 4).is_blocked_by(&BTreeSet::from(["V0"])));
+
+        assert_eq!(flat_set(3, 4).min_failures_to_block(), 2);
+        assert_eq!(flat_set(3, 3).min_failures_to_block(), 1);
+        assert_eq!(
+            nested.min_failures_to_block(),
+            5,
+            "2 of the first inner set and 3 of the second"
+        );
     }
 
     #[test]
-    fn a_generated_set_has_a_majority_inside_a_home_domain() {
+    fn three_of_four_is_blocked_by_two_failures_but_not_by_one() {
+        assert!(flat_set(3, 4).is_blocked_by(&BTreeSet::from(["V0", "V3"])));
+        assert!(!flat_set(3, 4).is_blocked_by(&BTreeSet::from(["V0"])));
+    }
+
+    #[test]
+    fn generate_needs_majority_of_at_least_three_in_high_quality_domain() {
         let entry = |name: &str, domain: &str, quality| ValidatorEntry {
             name: name.to_owned(),
             key: name.to_owned(),
@@ -389,15 +399,19 @@ mod tests {
             quality,
             has_history: true,
         };
+
         let mut entries: Vec<ValidatorEntry> = ["a", "b", "c"]
             .iter()
             .map(|name| entry(name, "x.org", Quality::High))
             .collect();
         assert_eq!(QuorumSet::generate(&entries).unwrap().threshold, 2);
+
         entries.push(entry("self", "me.org", Quality::Medium));
         let set = QuorumSet::generate(&entries).unwrap();
-        assert_eq!((set.threshold, &set.validators[..]), (2, &["self".to_owned()][..]));
+        assert_eq!(set.threshold, 2);
+        assert_eq!(set.validators, ["self"]);
         assert_eq!(set.inner[0].threshold, 2);
+
         entries.remove(0);
         assert!(QuorumSet::generate(&entries).unwrap_err().contains("at least 3"));
     }

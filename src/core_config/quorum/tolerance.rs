@@ -112,7 +112,7 @@ fn describe_failures(failures: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core_config::rules_tests::{flat, spec};
+    use crate::core_config::fixtures::{spec_with_quorum_set, valid_spec};
 
     fn set(threshold: usize, validators: &[&str], inner: Vec<QuorumSet>) -> QuorumSet {
         QuorumSet {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_what_is_left_with_each_member_down() {
+    fn message_states_tolerated_failures_with_and_without_a_restart() {
         let organisation = |prefix: &str| {
             let keys: Vec<String> = (1..=3).map(|i| format!("{prefix}{i}")).collect();
             let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
@@ -137,7 +137,8 @@ mod tests {
                 organisation("d"),
             ]
         };
-        for (set, said) in [
+
+        for (set, expected) in [
             (
                 set(3, &["a", "b", "c", "d"], Vec::new()),
                 "the quorum set of 4 tolerates 1 failure, and none while a validator restarts",
@@ -156,28 +157,35 @@ mod tests {
                 "the quorum set of 12 tolerates 3 failures, and 2 while a validator restarts",
             ),
             (
-                // All four: one organisation that loses two is enough, and so is a validator that is an organisation of
-                // its own.
+                // All five entries are needed, so the failure of `self` alone halts the network.
                 set(5, &["self"], organisations()),
                 "the quorum set of 13 tolerates no failure, and halts while self restarts",
             ),
         ] {
-            assert_eq!(Tolerance::for_set(&set).to_string(), said);
+            assert_eq!(Tolerance::for_set(&set).to_string(), expected);
         }
     }
 
     #[test]
-    fn it_follows_from_the_spec_with_the_default_of_the_network() {
-        let mut testnet = spec(None);
-        testnet.network = "testnet".to_owned();
-        let found = Tolerance::of(&testnet).unwrap();
-        assert_eq!(found.validators, 4, "three of SDF's and itself: {found}");
+    fn tolerance_uses_default_quorum_set_on_testnet() {
+        let mut spec = spec_with_quorum_set(None);
+        spec.network = "testnet".to_owned();
+
+        let tolerance = Tolerance::of(&spec).unwrap();
+
+        assert_eq!(tolerance.validators, 4, "three of SDF's validators and this validator");
         assert_eq!(
-            found.to_string(),
+            tolerance.to_string(),
             "the quorum set of 4 tolerates no failure, and halts while this validator restarts"
         );
-        assert_eq!(Tolerance::of(&spec(Some(flat(4, "")))).unwrap().failures, 1);
-        assert_eq!(Tolerance::of(&spec(Some("no TOML [".to_owned()))), None);
-        assert_eq!(Tolerance::of(&spec(None)), None, "a network without a default");
+    }
+
+    #[test]
+    fn tolerance_on_private_network_is_known_only_with_valid_quorum_set() {
+        let invalid = spec_with_quorum_set(Some("no TOML [".to_owned()));
+
+        assert_eq!(Tolerance::of(&valid_spec()).unwrap().failures, 1);
+        assert_eq!(Tolerance::of(&invalid), None);
+        assert_eq!(Tolerance::of(&spec_with_quorum_set(None)), None);
     }
 }
