@@ -1,299 +1,264 @@
-//! What one reconcile of a validator writes and reports, state by state.
+//! Tests which objects one reconcile of a validator writes, and which conditions it reports.
 
 use kube::core::DeserializeGuard;
 use serde_json::{Value, json};
 
-use super::decide::Built;
+use super::decide::{Built, Decision};
 use super::fixtures::*;
 use super::stored::{Orphan, Stored};
 use super::write::Change;
 use crate::controller::exclusivity::{Contest, Exclusive};
+use crate::crd::StellarNode;
 use crate::labels;
 
+// The reasons of the conditions in common states.
+const READY: &[&str] = &["PodReady", "RolloutComplete"];
+const ROLLING_OUT: &[&str] = &["PodNotReady", "RollingOut"];
+const WAITING_FOR_SLOT: &[&str] = &["NotRolledOut", "WaitsForTurn"];
+const INVALID: &[&str] = &["ConfigInvalid", "Refused"];
+const NOT_OURS: &[&str] = &["Degraded", "NotOurs"];
+
+/// Returns the objects of a running validator with the default spec.
+fn running() -> Stored {
+    reconciled_objects(&validator(&json!({})))
+}
+
+fn running_with_stateful_set(changes: &Value) -> Stored {
+    let mut stored = running();
+    patch_stored(&mut stored.stateful_set, changes);
+    stored
+}
+
+fn running_with_service(changes: &Value) -> Stored {
+    let mut stored = running();
+    patch_stored(&mut stored.service, changes);
+    stored
+}
+
+fn suspended() -> StellarNode {
+    validator(&json!({ "spec": { "suspended": true } }))
+}
+
+fn with_new_config() -> StellarNode {
+    validator(&json!({ "spec": { "validatorConfig": { "coreConfig": "MAX_CONCURRENT_SUBPROCESSES=8" } } }))
+}
+
+#[track_caller]
+fn assert_decision(case: &str, decision: &Decision, writes: &[&str], reasons: &[&str]) {
+    assert_eq!(writes_of(decision), writes, "{case}");
+    assert_eq!(reasons_of(decision), reasons, "{case}");
+    // Only the adoption of a StatefulSet needs a second pass.
+    assert_eq!(decision.again, writes == ["StatefulSet metadata"], "{case}");
+}
+
 #[test]
-fn each_state_of_a_validator_has_its_writes_and_its_reasons() {
-    let new_spec = json!({ "spec": { "validatorConfig": { "coreConfig": "MAX_CONCURRENT_SUBPROCESSES=8" } } });
-    let suspended = json!({ "spec": { "suspended": true } });
-    let not_ours = json!({ "metadata": { "labels": { labels::MANAGED_BY: "another" } } });
-    let stopped = json!({ "spec": { "replicas": 0 }, "status": { "replicas": 0, "readyReplicas": 0 } });
-    let invalid = json!({ "spec": { "validatorConfig": { "peerPort": 11626 } } });
-    let everything = ["Service", "ConfigMap", "StatefulSet"].as_slice();
-    let rest = ["PodReady", "RolloutComplete"].as_slice();
-    let away = ["PodNotReady", "Creating"].as_slice();
-    let in_the_way = ["Degraded", "NotOurs"].as_slice();
-    type Change = Box<dyn Fn(&mut Stored)>;
-    let as_it_is = || -> Change { Box::new(|_| {}) };
-    let set = |changes: &Value| -> Change {
-        let changes = changes.clone();
-        Box::new(move |stored| patch_stored(&mut stored.stateful_set, &changes))
-    };
-    let both = |one: Change, other: Change| -> Change {
-        Box::new(move |stored| {
-            one(stored);
-            other(stored);
-        })
-    };
-    let service = |changes: &Value| -> Change {
-        let changes = changes.clone();
-        Box::new(move |stored| patch_stored(&mut stored.service, &changes))
-    };
-    let nothing = || -> Change { Box::new(|stored| *stored = Stored::default()) };
-    let none = json!({});
-    for (what, spec, stored, writes, reasons) in [
-        ("new", &none, nothing(), everything, away),
-        (
-            "created suspended",
-            &suspended,
-            nothing(),
-            everything,
-            &["Suspended", "Creating"],
-        ),
-        ("at rest", &none, as_it_is(), &[], rest),
-        (
-            "its Service is gone",
-            &none,
-            Box::new(|stored: &mut Stored| stored.service = None),
-            &["Service"],
-            rest,
-        ),
-        (
-            "its Service was changed",
-            &none,
-            service(&json!({ "spec": { "clusterIP": "10.0.0.1" } })),
-            &["Service"],
-            rest,
-        ),
-        (
-            "its template is held back",
-            &new_spec,
-            as_it_is(),
-            &[],
-            &["NotRolledOut", "WaitsForTurn"],
-        ),
-        (
-            "stopped, with a newer spec",
-            &new_spec,
-            set(&stopped),
-            &["ConfigMap", "StatefulSet"],
-            &["PodNotReady", "RollingOut"],
-        ),
-        (
-            "comes back",
-            &none,
-            set(&stopped),
-            &["StatefulSet to 1"],
-            &["PodNotReady", "RollingOut"],
-        ),
-        (
-            "is to stop",
-            &suspended,
-            as_it_is(),
-            &["StatefulSet to 0"],
-            &["Suspended", "RollingOut"],
-        ),
-        (
-            "is to stop, and its Service is not ours",
-            &suspended,
-            service(&not_ours),
-            &["StatefulSet to 0"],
-            in_the_way,
-        ),
-        (
-            "is to stop, with a spec that cannot be built",
-            &json!({ "spec": { "suspended": true, "validatorConfig": { "peerPort": 11626 } } }),
-            as_it_is(),
-            &["StatefulSet to 0"],
-            &["ConfigInvalid", "Refused"],
-        ),
-        (
-            "a spec that cannot be built",
-            &invalid,
-            as_it_is(),
-            &[],
-            &["ConfigInvalid", "Refused"],
-        ),
-        (
-            "the same, and never created",
-            &invalid,
-            nothing(),
-            &[],
-            &["ConfigInvalid", "Refused"],
-        ),
-        (
-            "scaled by hand",
-            &none,
-            set(&json!({ "spec": { "replicas": 3 } })),
-            &["StatefulSet to 1"],
-            rest,
-        ),
-        ("its StatefulSet is not ours", &none, set(&not_ours), &[], in_the_way),
-        (
-            "its StatefulSet is another's",
-            &none,
-            set(&owned_by_another()),
-            &[],
-            in_the_way,
-        ),
-        (
-            "the same, and suspended",
-            &suspended,
-            both(set(&owned_by_another()), service(&not_ours)),
-            &[],
-            in_the_way,
-        ),
-        (
-            "handed over",
-            &new_spec,
-            set(&json!({ "metadata": { "ownerReferences": null } })),
-            &["StatefulSet owner"],
-            &["NotRolledOut", "WaitsForTurn"],
-        ),
-        (
-            "its config is not ours",
-            &none,
-            Box::new(move |stored: &mut Stored| patch_stored(&mut stored.config_map, &not_ours.clone())),
-            &[],
-            in_the_way,
-        ),
+fn new_validator_gets_all_objects_even_when_suspended() {
+    for (case, node, ready_reason) in [
+        ("active", validator(&json!({})), "PodNotReady"),
+        ("suspended", suspended(), "Suspended"),
     ] {
-        let mut state = at_rest(&node(&json!({})));
-        stored(&mut state);
-        let decision = decided(&node(spec), &state);
-        let (wrote, said) = summarise(&decision);
-        assert_eq!(
-            (&wrote[..], &said[..]),
-            (
-                &writes
-                    .iter()
-                    .map(|describe_write| (*describe_write).to_owned())
-                    .collect::<Vec<_>>()[..],
-                reasons
-            ),
-            "{what}"
-        );
-        assert_eq!(decision.again, wrote == ["StatefulSet owner"], "{what}");
+        let decision = decision_for(&node, &Stored::default());
+
+        let writes = ["Service", "ConfigMap", "StatefulSet"];
+        assert_decision(case, &decision, &writes, &[ready_reason, "Creating"]);
     }
 }
 
 #[test]
-fn a_changed_spec_of_a_running_validator_changes_neither_template_nor_config() {
-    let state = at_rest(&node(&json!({})));
-    let mut spec = node(&json!({ "spec": { "version": "26.1.0", "suspended": true } }));
-    let suspended = decided(&spec, &state);
-    assert_eq!(
-        summarise(&suspended).0,
-        ["StatefulSet to 0"],
-        "also while it is stopped"
-    );
-    spec.spec.suspended = false;
-    assert!(decided(&spec, &state).writes.is_empty());
+fn reconcile_rewrites_only_objects_that_are_missing_or_edited() {
+    let mut without_service = running();
+    without_service.service = None;
+    let edited_service = running_with_service(&json!({ "spec": { "clusterIP": "10.0.0.1" } }));
+    let scaled_up = running_with_stateful_set(&json!({ "spec": { "replicas": 3 } }));
+
+    for (case, stored, writes) in [
+        ("nothing changed", running(), &[][..]),
+        ("Service deleted", without_service, &["Service"]),
+        ("Service edited", edited_service, &["Service"]),
+        ("scaled manually", scaled_up, &["StatefulSet to 1"]),
+    ] {
+        assert_decision(case, &decision_for(&validator(&json!({})), &stored), writes, READY);
+    }
 }
 
 #[test]
-fn a_new_stateful_set_gets_the_template_of_its_running_pod() {
-    let old = node(&json!({}));
-    let Built::Validator(objects) = Built::of(&old, &settings().0) else {
-        panic!("it is not a validator");
+fn new_config_waits_for_slot_while_validator_runs() {
+    let without_owner = running_with_stateful_set(&json!({ "metadata": { "ownerReferences": null } }));
+
+    for (case, stored, writes) in [
+        ("owned StatefulSet", running(), &[][..]),
+        ("StatefulSet to adopt", without_owner, &["StatefulSet metadata"]),
+    ] {
+        let decision = decision_for(&with_new_config(), &stored);
+
+        assert_decision(case, &decision, writes, WAITING_FOR_SLOT);
+    }
+}
+
+#[test]
+fn stopped_validator_is_started_with_its_current_spec() {
+    let no_pods = json!({ "spec": { "replicas": 0 }, "status": { "replicas": 0, "readyReplicas": 0 } });
+    let stopped = running_with_stateful_set(&no_pods);
+
+    for (case, node, writes) in [
+        ("same spec", validator(&json!({})), &["StatefulSet to 1"][..]),
+        ("new config", with_new_config(), &["ConfigMap", "StatefulSet"]),
+    ] {
+        assert_decision(case, &decision_for(&node, &stopped), writes, ROLLING_OUT);
+    }
+}
+
+#[test]
+fn suspension_scales_to_zero_despite_invalid_spec_or_foreign_service() {
+    let foreign_service = running_with_service(&managed_by_another());
+    let invalid = validator(&json!({ "spec": { "suspended": true, "validatorConfig": { "peerPort": 11626 } } }));
+
+    for (case, node, stored, reasons) in [
+        ("no problem", suspended(), running(), &["Suspended", "RollingOut"][..]),
+        ("foreign Service", suspended(), foreign_service, NOT_OURS),
+        ("invalid spec", invalid, running(), INVALID),
+    ] {
+        assert_decision(case, &decision_for(&node, &stored), &["StatefulSet to 0"], reasons);
+    }
+}
+
+#[test]
+fn invalid_spec_is_reported_and_nothing_is_written() {
+    let invalid = validator(&json!({ "spec": { "validatorConfig": { "peerPort": 11626 } } }));
+
+    for (case, stored) in [("running", running()), ("never created", Stored::default())] {
+        assert_decision(case, &decision_for(&invalid, &stored), &[], INVALID);
+    }
+}
+
+#[test]
+fn foreign_stateful_set_or_config_map_blocks_all_writes() {
+    let active = validator(&json!({}));
+    let other_manager = running_with_stateful_set(&managed_by_another());
+    let other_owner = running_with_stateful_set(&owned_by_another());
+    let mut both_foreign = running_with_stateful_set(&owned_by_another());
+    patch_stored(&mut both_foreign.service, &managed_by_another());
+    let mut foreign_config = running();
+    patch_stored(&mut foreign_config.config_map, &managed_by_another());
+
+    for (case, node, stored) in [
+        ("StatefulSet of another program", &active, other_manager),
+        ("StatefulSet of another node", &active, other_owner),
+        ("suspended, foreign StatefulSet and Service", &suspended(), both_foreign),
+        ("ConfigMap of another program", &active, foreign_config),
+    ] {
+        assert_decision(case, &decision_for(node, &stored), &[], NOT_OURS);
+    }
+}
+
+#[test]
+fn new_version_is_not_written_while_the_pod_runs() {
+    let upgraded = validator(&json!({ "spec": { "version": "26.1.0" } }));
+    let also_suspended = validator(&json!({ "spec": { "version": "26.1.0", "suspended": true } }));
+
+    assert!(decision_for(&upgraded, &running()).writes.is_empty());
+    assert_eq!(
+        writes_of(&decision_for(&also_suspended, &running())),
+        ["StatefulSet to 0"]
+    );
+}
+
+#[test]
+fn recreated_stateful_set_gets_the_template_of_its_orphaned_pod() {
+    let Built::Validator(objects) = Built::of(&validator(&json!({})), &build_settings()) else {
+        panic!("expected the objects of a validator");
     };
-    let template = objects.stateful_set["spec"]["template"].clone();
-    let orphan = |orphan: Orphan, version: &str| {
+    let pod_template = &objects.stateful_set["spec"]["template"];
+    let known = || Orphan::Template(pod_template.clone());
+    let without_config = &["Service", "StatefulSet"][..];
+    let with_config = &["Service", "ConfigMap", "StatefulSet"][..];
+
+    for (case, orphan, version, writes, keeps_template) in [
+        ("same version", known(), "26.0.1", with_config, true),
+        ("new version waits for a slot", known(), "26.1.0", without_config, true),
+        ("unknown template", Orphan::Unknown, "26.1.0", with_config, false),
+    ] {
         let stored = Stored {
             orphan: Some(orphan),
             ..Stored::default()
         };
-        let decision = decided(&node(&json!({ "spec": { "version": version } })), &stored);
+
+        let decision = decision_for(&validator(&json!({ "spec": { "version": version } })), &stored);
+
+        assert_eq!(writes_of(&decision), writes, "{case}");
         let Change::Apply(set, ..) = &decision.writes.last().unwrap().change else {
-            panic!("{decision:?}");
+            panic!("{case}: {decision:?}");
         };
-        (summarise(&decision).0, set["spec"]["template"] == template)
-    };
-    let without_config = vec!["Service".to_owned(), "StatefulSet".to_owned()];
-    let with_config = ["Service", "ConfigMap", "StatefulSet"].map(str::to_owned).to_vec();
-    let known = || Orphan::Template(template.clone());
-    assert_eq!(
-        orphan(known(), "26.1.0"),
-        (without_config, true),
-        "its config waits for its slot"
-    );
-    assert_eq!(orphan(known(), "26.0.1"), (with_config.clone(), true));
-    assert_eq!(orphan(Orphan::Unknown, "26.1.0"), (with_config, false));
-}
-
-#[test]
-fn a_validator_is_not_started_with_what_another_uses() {
-    let mine = node(&json!({ "metadata": { "creationTimestamp": "2026-01-02T00:00:00Z" } }));
-    let elder = node(&json!({ "metadata": { "name": "elder", "uid": "elder" } }));
-    let nodes = [&mine, &elder].map(|node| std::sync::Arc::new(DeserializeGuard(Ok(node.clone()))));
-    let contest = |is_under_way, nodes: &[_]| Stored {
-        contest: Contest {
-            kinds: vec![Exclusive::Seed],
-            is_under_way,
-            nodes: nodes.to_vec(),
-            ..Contest::default()
-        },
-        ..Stored::default()
-    };
-    let free = decided(&mine, &contest(false, &nodes[..1]));
-    assert!(free.starts && summarise(&free).0.contains(&"StatefulSet".to_owned()));
-    let used = decided(&mine, &contest(false, &nodes));
-    assert_eq!(summarise(&used), (vec!["Service".to_owned()], vec!["SeedInUse"]));
-    assert!(!used.starts);
-    let mut blocked = contest(false, &nodes[..1]);
-    let foreign = json!({ "metadata": { "labels": { labels::MANAGED_BY: "another" } } });
-    blocked.config_map = read(&json!({ "metadata": { "name": "a-config" } }), &foreign);
-    let blocked = decided(&mine, &blocked);
-    assert_eq!(
-        summarise(&blocked),
-        (vec!["Service".to_owned()], vec!["Degraded", "NotOurs"])
-    );
-    assert!(!blocked.starts, "it claims nothing that it is not started with");
-    let under_way = decided(&mine, &contest(true, &nodes[..1]));
-    assert_eq!(
-        summarise(&under_way),
-        (vec!["Service".to_owned()], vec![]),
-        "the status stays as it is"
-    );
-    assert!(under_way.report.is_none() && !under_way.starts);
-}
-
-#[test]
-fn a_volume_that_is_to_stay_is_released_before_everything_else() {
-    let owner = json!({ "apiVersion": "v1", "kind": "StellarNode", "name": "a", "uid": "node" });
-    for (spec, writes) in [
-        (json!({}), &["PersistentVolumeClaim owner"][..]),
-        (
-            json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" } }),
-            &["PersistentVolumeClaim owner"],
-        ),
-        (
-            json!({ "spec": { "validatorConfig": { "peerPort": 11626 } } }),
-            &["PersistentVolumeClaim owner"],
-        ),
-    ] {
-        let mut state = at_rest(&node(&json!({})));
-        patch_stored(&mut state.claim, &json!({ "metadata": { "ownerReferences": [owner] } }));
-        let node = node(&spec);
-        let decision = decided(&node, &state);
-        assert_eq!(
-            summarise(&decision),
-            (
-                writes
-                    .iter()
-                    .map(|describe_write| (*describe_write).to_owned())
-                    .collect(),
-                vec![]
-            )
-        );
-        assert_eq!(decision.again, node.metadata.deletion_timestamp.is_none());
-        patch_stored(&mut state.claim, &json!({ "metadata": { "ownerReferences": null } }));
-        assert!(decided(&node, &state).writes.is_empty());
+        assert_eq!(set["spec"]["template"] == *pod_template, keeps_template, "{case}");
     }
 }
 
 #[test]
-fn a_write_names_what_was_read() {
-    let state = at_rest(&node(&json!({})));
-    let decision = decided(&node(&json!({ "spec": { "suspended": true } })), &state);
+fn validator_starts_only_when_its_seed_is_free_and_nothing_blocks_it() {
+    let node = validator(&json!({ "metadata": { "creationTimestamp": "2026-01-02T00:00:00Z" } }));
+    let older = validator(&json!({ "metadata": { "name": "elder", "uid": "elder" } }));
+    let cached = |node: &&StellarNode| std::sync::Arc::new(DeserializeGuard(Ok((*node).clone())));
+    let seed_used_by = |nodes: &[&StellarNode]| Stored {
+        contest: Contest {
+            kinds: vec![Exclusive::Seed],
+            nodes: nodes.iter().map(cached).collect(),
+            ..Contest::default()
+        },
+        ..Stored::default()
+    };
+
+    let with_free_seed = decision_for(&node, &seed_used_by(&[&node]));
+    assert!(with_free_seed.starts);
+    assert!(writes_of(&with_free_seed).contains(&"StatefulSet".to_owned()));
+
+    let shared_seed = seed_used_by(&[&node, &older]);
+    let mut foreign_config = seed_used_by(&[&node]);
+    foreign_config.config_map = as_stored(&json!({ "metadata": { "name": "a-config" } }), &managed_by_another());
+    let mut rival_starting = seed_used_by(&[&node]);
+    rival_starting.contest.is_under_way = true;
+    for (case, stored, reasons) in [
+        ("an older validator has the seed", shared_seed, &["SeedInUse"][..]),
+        ("foreign ConfigMap", foreign_config, NOT_OURS),
+        ("a rival is starting, so the status stays", rival_starting, &[]),
+    ] {
+        let decision = decision_for(&node, &stored);
+
+        assert!(!decision.starts, "{case}");
+        assert_eq!(writes_of(&decision), ["Service"], "{case}");
+        assert_eq!(reasons_of(&decision), reasons, "{case}");
+        assert_eq!(decision.report.is_none(), reasons.is_empty(), "{case}");
+    }
+}
+
+#[test]
+fn retained_pvc_loses_its_owner_reference_before_any_other_write() {
+    let owner = json!({ "apiVersion": "v1", "kind": "StellarNode", "name": "a", "uid": "node" });
+    let deleted = json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" } });
+    let invalid = json!({ "spec": { "validatorConfig": { "peerPort": 11626 } } });
+
+    for (case, changes) in [("active", json!({})), ("being deleted", deleted), ("invalid", invalid)] {
+        let node = validator(&changes);
+        let mut stored = running();
+        patch_stored(
+            &mut stored.claim,
+            &json!({ "metadata": { "ownerReferences": [owner] } }),
+        );
+
+        let decision = decision_for(&node, &stored);
+
+        assert_eq!(writes_of(&decision), ["PersistentVolumeClaim metadata"], "{case}");
+        assert_eq!(reasons_of(&decision), [""; 0], "{case}");
+        assert_eq!(decision.again, node.metadata.deletion_timestamp.is_none(), "{case}");
+
+        patch_stored(&mut stored.claim, &json!({ "metadata": { "ownerReferences": null } }));
+        assert!(decision_for(&node, &stored).writes.is_empty(), "{case}");
+    }
+}
+
+#[test]
+fn scaling_write_carries_uid_and_resource_version_of_stored_object() {
+    let decision = decision_for(&suspended(), &running());
+
     let [write] = &decision.writes[..] else {
         panic!("{decision:?}");
     };

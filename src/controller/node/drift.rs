@@ -203,22 +203,24 @@ fn find_item<'a>(list: &'a Value, selector: &Map<String, Value>) -> Option<&'a V
 mod tests {
     use super::*;
 
-    const OPERATOR: &str = "stellar-operator:2";
+    const OPERATOR_IMAGE: &str = "stellar-operator:2";
 
-    /// A StatefulSet as the API server stores it after `by` changed `image`, `cpu` and `extra` of its container.
-    fn stored(hash: &str, operator_image: &str, owned: &Value, by: &str) -> StatefulSet {
-        let theirs = json!({ "f:image": {}, "f:resources": { "f:limits": { "f:cpu": {} } }, "f:extra": {} });
+    /// Returns a StatefulSet after the field manager `editor` changed `image`, `cpu` and `extra` of its container.
+    ///
+    /// `operator_fields` are the fields of that container that the operator still manages.
+    fn edited_set(spec_hash: &str, operator_image: &str, operator_fields: &Value, editor: &str) -> StatefulSet {
+        let edited_fields = json!({ "f:image": {}, "f:resources": { "f:limits": { "f:cpu": {} } }, "f:extra": {} });
         let entry = |manager: &str, time: &str, fields: &Value| {
             let fields = json!({ "f:spec": { "f:template": { "f:spec": { "f:containers": { "k:{\"name\":\"stellar-core\"}": fields } } } } });
             json!({ "manager": manager, "operation": "Update", "time": time, "fieldsType": "FieldsV1", "fieldsV1": fields })
         };
         serde_json::from_value(json!({
             "metadata": { "name": "validator-1", "generation": 3, "resourceVersion": "7", "managedFields": [
-                entry(labels::MANAGER, "2026-01-01T00:00:00Z", owned),
-                entry(by, "2026-01-02T00:00:00Z", &theirs),
+                entry(labels::MANAGER, "2026-01-01T00:00:00Z", operator_fields),
+                entry(editor, "2026-01-02T00:00:00Z", &edited_fields),
             ] },
             "spec": { "serviceName": "s", "selector": {}, "template": {
-                "metadata": { "annotations": { labels::SPEC_HASH: hash } },
+                "metadata": { "annotations": { labels::SPEC_HASH: spec_hash } },
                 "spec": {
                     "containers": [
                         { "name": "exporter", "image": "e" },
@@ -231,48 +233,48 @@ mod tests {
         .unwrap()
     }
 
-    fn fields(stored: &StatefulSet) -> Option<String> {
+    fn drifted_fields(stored: &StatefulSet) -> Option<String> {
         let built = json!({
             "metadata": { "annotations": { labels::SPEC_HASH: "1" } },
             "spec": { "containers": [{ "name": "stellar-core", "image": "core:1", "resources": { "limits": { "cpu": "1" } } }] },
         });
-        find_drift(stored, &built, OPERATOR).map(|drift| drift.fields)
+        find_drift(stored, &built, OPERATOR_IMAGE).map(|drift| drift.fields)
     }
 
     #[test]
-    fn a_field_that_another_program_took_over_is_named() {
-        let none = json!({ "f:name": {} });
+    fn drift_names_template_fields_that_another_program_changed() {
+        let only_name = json!({ "f:name": {} });
+        let edited = edited_set("1", OPERATOR_IMAGE, &only_name, "kubectl-set");
+        let from_older_operator = edited_set("1", "stellar-operator:1", &only_name, "kubectl-set");
+        let image_still_managed = edited_set("1", OPERATOR_IMAGE, &json!({ "f:image": {} }), "kubectl-set");
+        let from_older_spec = edited_set("0", OPERATOR_IMAGE, &only_name, "kubectl-set");
+        let edited_by_operator = edited_set("1", OPERATOR_IMAGE, &only_name, labels::MANAGER_ROLLOUT);
+
         let image = "spec.containers[stellar-core].image by kubectl-set";
         let cpu = "spec.containers[stellar-core].resources.limits.cpu by kubectl-set";
         let both = format!("{image}, {cpu}");
-        for (what, stored, expected) in [
-            ("both", stored("1", OPERATOR, &none, "kubectl-set"), Some(both.as_str())),
+
+        for (case, set, expected) in [
+            ("image and CPU edited", edited, Some(both.as_str())),
+            ("template of an older operator", from_older_operator, Some(image)),
             (
-                "an older template",
-                stored("1", "stellar-operator:1", &none, "kubectl-set"),
-                Some(image),
-            ),
-            (
-                "an older default",
-                stored("1", OPERATOR, &json!({ "f:image": {} }), "kubectl-set"),
+                "image is the operator's own older default",
+                image_still_managed,
                 Some(cpu),
             ),
-            ("another spec", stored("0", OPERATOR, &none, "kubectl-set"), None),
-            (
-                "our own restart",
-                stored("1", OPERATOR, &none, labels::MANAGER_ROLLOUT),
-                None,
-            ),
+            ("template of an older spec", from_older_spec, None),
+            ("restart by the operator", edited_by_operator, None),
         ] {
-            assert_eq!(fields(&stored).as_deref(), expected, "{what}");
+            assert_eq!(drifted_fields(&set).as_deref(), expected, "{case}");
         }
     }
 
     #[test]
-    fn the_record_is_void_after_the_next_write() {
-        let mut set = stored("1", OPERATOR, &json!({}), "kubectl-set");
+    fn drift_annotation_expires_when_drift_ends_or_generation_changes() {
+        let mut set = edited_set("1", OPERATOR_IMAGE, &json!({}), "kubectl-set");
         let built = json!({ "spec": { "template": set.spec.as_ref().unwrap().template } });
-        assert_eq!(annotation_write(&set, &built, OPERATOR), None, "it is as it was built");
+        assert_eq!(annotation_write(&set, &built, OPERATOR_IMAGE), None, "no drift");
+
         let drift = Drift {
             applied: "2026-01-01T00:00:00Z".parse().unwrap(),
             fields: "spec.x by kubectl-set, 2 more".to_owned(),
@@ -280,7 +282,11 @@ mod tests {
         let annotations = [(labels::DRIFTED.to_owned(), drift.record(&set.metadata))];
         set.metadata.annotations = Some(annotations.into());
         assert_eq!(Drift::of(&set.metadata), Some(drift));
-        assert!(annotation_write(&set, &built, OPERATOR).is_some(), "the drift is over");
+        assert!(
+            annotation_write(&set, &built, OPERATOR_IMAGE).is_some(),
+            "the stale annotation is removed"
+        );
+
         set.metadata.generation = Some(4);
         assert_eq!(Drift::of(&set.metadata), None);
     }

@@ -11,25 +11,23 @@ use crate::controller::resources::BuildSettings;
 use crate::crd::StellarNode;
 use crate::labels;
 
-pub(super) fn settings() -> (BuildSettings, Settings) {
-    let operator_image = "stellar-operator:1".to_owned();
-    let build = BuildSettings {
-        operator_image: operator_image.clone(),
+pub(super) fn build_settings() -> BuildSettings {
+    BuildSettings {
+        operator_image: "stellar-operator:1".to_owned(),
         cluster_domain: "cluster.local".to_owned(),
         pod_security: Default::default(),
-    };
-    let look_again = std::time::Duration::from_secs(60);
-    (
-        build,
-        Settings {
-            operator_image,
-            look_again,
-        },
-    )
+    }
+}
+
+pub(super) fn settings() -> Settings {
+    Settings {
+        operator_image: build_settings().operator_image,
+        look_again: std::time::Duration::from_secs(60),
+    }
 }
 
 /// Returns a testnet validator with `changes` applied.
-pub(super) fn node(changes: &Value) -> StellarNode {
+pub(super) fn validator(changes: &Value) -> StellarNode {
     let mut node = json!({
         "apiVersion": labels::API_VERSION, "kind": labels::KIND,
         "metadata": { "name": "a", "namespace": "stellar", "uid": "node", "creationTimestamp": "2026-01-01T00:00:00Z" },
@@ -43,17 +41,17 @@ pub(super) fn node(changes: &Value) -> StellarNode {
 }
 
 /// Returns a Horizon node with `changes` applied.
-pub(super) fn server(changes: &Value) -> StellarNode {
-    let mut all = json!({ "spec": {
+pub(super) fn horizon(changes: &Value) -> StellarNode {
+    let mut patch = json!({ "spec": {
         "nodeType": "Horizon", "validatorConfig": null, "replicas": 2,
         "horizonConfig": { "databaseSecretRef": "db", "enableIngest": true, "stellarCoreUrl": "http://core:11626" },
     } });
-    json_patch::merge(&mut all, changes);
-    node(&all)
+    json_patch::merge(&mut patch, changes);
+    validator(&patch)
 }
 
 /// Returns `object` as if it had been read from the API server, with `changes` applied.
-pub(super) fn read<K: serde::de::DeserializeOwned>(object: &Value, changes: &Value) -> Option<K> {
+pub(super) fn as_stored<K: serde::de::DeserializeOwned>(object: &Value, changes: &Value) -> Option<K> {
     let mut object = object.clone();
     json_patch::merge(
         &mut object,
@@ -64,33 +62,33 @@ pub(super) fn read<K: serde::de::DeserializeOwned>(object: &Value, changes: &Val
 }
 
 /// Returns the node's stored objects after a complete reconcile, with all pods Ready.
-pub(super) fn at_rest(node: &StellarNode) -> Stored {
-    match Built::of(node, &settings().0) {
+pub(super) fn reconciled_objects(node: &StellarNode) -> Stored {
+    match Built::of(node, &build_settings()) {
         Built::Validator(objects) => {
             let count = objects.replicas;
             Stored {
-                stateful_set: read(
+                stateful_set: as_stored(
                     &objects.stateful_set,
                     &json!({ "status": { "replicas": count, "readyReplicas": count } }),
                 ),
-                service: read(&objects.service, &json!({})),
-                config_map: read(&objects.config_map, &json!({})),
-                claim: objects.claim.as_ref().and_then(|claim| read(claim, &json!({}))),
+                service: as_stored(&objects.service, &json!({})),
+                config_map: as_stored(&objects.config_map, &json!({})),
+                claim: objects.claim.as_ref().and_then(|claim| as_stored(claim, &json!({}))),
                 ..Stored::default()
             }
         }
         Built::Server(objects) => Stored {
-            deployment: read(
+            deployment: as_stored(
                 &objects.deployment,
                 &json!({ "status": { "replicas": objects.replicas, "readyReplicas": objects.replicas } }),
             ),
-            service: read(&objects.service, &json!({})),
-            config_map: objects.config_map.as_ref().and_then(|map| read(map, &json!({}))),
-            claim: objects.claim.as_ref().and_then(|claim| read(claim, &json!({}))),
+            service: as_stored(&objects.service, &json!({})),
+            config_map: objects.config_map.as_ref().and_then(|map| as_stored(map, &json!({}))),
+            claim: objects.claim.as_ref().and_then(|claim| as_stored(claim, &json!({}))),
             disruption_budget: objects
                 .disruption_budget
                 .as_ref()
-                .and_then(|budget| read(budget, &json!({}))),
+                .and_then(|budget| as_stored(budget, &json!({}))),
             ..Stored::default()
         },
         Built::Invalid(error) => panic!("{error}"),
@@ -103,29 +101,36 @@ pub(super) fn patch_stored<K: serde::Serialize + serde::de::DeserializeOwned>(st
     *stored = Some(serde_json::from_value(object).unwrap());
 }
 
-pub(super) fn decided(node: &StellarNode, stored: &Stored) -> Decision {
-    let (build, settings) = settings();
-    decide(node, &Built::of(node, &build), stored, &settings)
+pub(super) fn decision_for(node: &StellarNode, stored: &Stored) -> Decision {
+    decide(node, &Built::of(node, &build_settings()), stored, &settings())
 }
 
-/// Describes a write for assertions: `Kind` (apply), `Kind to 1` (scale), `Kind owner` (metadata) or `Kind away` (delete).
-pub(super) fn describe_write(write: &Write) -> String {
-    let part = match &write.change {
+fn describe_write(write: &Write) -> String {
+    let kind = &write.resource.kind;
+    match &write.change {
         Change::Apply(object, ..) => match (object.pointer("/spec/template"), object.pointer("/spec/replicas")) {
-            (None, Some(count)) => format!(" to {count}"),
-            _ => String::new(),
+            (None, Some(count)) => format!("{kind} to {count}"),
+            _ => kind.clone(),
         },
-        Change::Metadata(..) => " owner".to_owned(),
-        Change::Delete(_) => " away".to_owned(),
-    };
-    format!("{}{part}", write.resource.kind)
+        Change::Metadata(..) => format!("{kind} metadata"),
+        Change::Delete(_) => format!("{kind} deleted"),
+    }
 }
 
-/// Returns the descriptions of a decision's writes, and the reasons of its conditions.
-pub(super) fn summarise(decision: &Decision) -> (Vec<String>, Vec<&'static str>) {
-    let report = decision.report.iter().flat_map(|report| &report.conditions);
-    let reasons = report.map(|finding| finding.reason.as_str()).collect();
-    (decision.writes.iter().map(describe_write).collect(), reasons)
+/// Describes each write as `Kind` (applied in full), `Kind to 1` (scaled), `Kind metadata` or `Kind deleted`.
+pub(super) fn writes_of(decision: &Decision) -> Vec<String> {
+    decision.writes.iter().map(describe_write).collect()
+}
+
+/// Returns the reasons of the status conditions.
+pub(super) fn reasons_of(decision: &Decision) -> Vec<&'static str> {
+    let conditions = decision.report.iter().flat_map(|report| &report.conditions);
+    conditions.map(|finding| finding.reason.as_str()).collect()
+}
+
+/// Returns a patch that labels an object as managed by a different program.
+pub(super) fn managed_by_another() -> Value {
+    json!({ "metadata": { "labels": { labels::MANAGED_BY: "another" } } })
 }
 
 /// Returns a patch that gives an object a different controlling owner.

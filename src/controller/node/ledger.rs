@@ -133,7 +133,7 @@ fn is_voting_with_template(stateful_set: &StatefulSet) -> bool {
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::controller::node::fixtures::{at_rest, decided, node, patch_stored, summarise};
+    use crate::controller::node::fixtures::{decision_for, patch_stored, reconciled_objects, validator, writes_of};
     use crate::controller::node::stored::Stored;
     use crate::controller::node::write::Change;
     use crate::crd::StellarNode;
@@ -141,27 +141,27 @@ mod tests {
 
     const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
 
-    fn generated(changes: &Value) -> StellarNode {
+    fn with_generated_set(changes: &Value) -> StellarNode {
         let quorum = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": [KEY] });
-        let mut all = json!({
+        let mut patch = json!({
             "spec": { "network": "Ours ; 2026", "validatorConfig": { "quorum": { "from": "Group" } } },
             "status": { "peers": { "publicKey": KEY, "quorum": quorum } },
         });
-        json_patch::merge(&mut all, changes);
-        let mut node = node(&all);
+        json_patch::merge(&mut patch, changes);
+        let mut node = validator(&patch);
         node.fill_made_quorum();
         node
     }
 
-    fn voting(node: &StellarNode) -> Stored {
-        let mut stored = at_rest(node);
+    fn voting_objects(node: &StellarNode) -> Stored {
+        let mut stored = reconciled_objects(node);
         patch_stored(&mut stored.stateful_set, &json!({ "status": { "updatedReplicas": 1 } }));
         stored
     }
 
-    /// The annotation that a reconcile writes.
-    fn recorded(node: &StellarNode, stored: &Stored) -> Option<Value> {
-        decided(node, stored)
+    /// Returns the ledger record that a reconcile would write to the PVC's annotation.
+    fn written_record(node: &StellarNode, stored: &Stored) -> Option<Value> {
+        decision_for(node, stored)
             .writes
             .iter()
             .find_map(|write| match &write.change {
@@ -170,40 +170,53 @@ mod tests {
             })
     }
 
-    #[test]
-    fn the_set_is_recorded_once_and_dropped_when_a_written_set_votes() {
-        let validator = generated(&json!({}));
-        let mut stored = voting(&validator);
-        let record = recorded(&validator, &stored).unwrap();
-        assert!(record.as_str().unwrap().contains(KEY), "{record}");
-        let annotated = json!({ "metadata": { "annotations": { labels::LEDGER: record } } });
-        patch_stored(&mut stored.claim, &annotated);
-        assert_eq!(recorded(&validator, &stored), None);
+    fn store_record(stored: &mut Stored, record: &Value) {
+        let changes = json!({ "metadata": { "annotations": { labels::LEDGER: record } } });
+        patch_stored(&mut stored.claim, &changes);
+    }
 
+    #[test]
+    fn generated_quorum_set_is_recorded_on_the_pvc_once() {
+        let node = with_generated_set(&json!({}));
+        let mut stored = voting_objects(&node);
+
+        let record = written_record(&node, &stored).unwrap();
+        assert!(record.as_str().unwrap().contains(KEY), "{record}");
+
+        store_record(&mut stored, &record);
+        assert_eq!(written_record(&node, &stored), None);
+    }
+
+    #[test]
+    fn record_drops_generated_set_once_validator_votes_with_written_set() {
+        let old_node = with_generated_set(&json!({}));
+        let old_record = written_record(&old_node, &voting_objects(&old_node)).unwrap();
         let set = format!("[QUORUM_SET]\nVALIDATORS=[\"{KEY}\"]");
         let config = json!({ "quorum": null, "quorumSet": set, "coreConfig": "UNSAFE_QUORUM=true" });
-        let written = generated(&json!({ "spec": { "validatorConfig": config } }));
-        let mut stored = voting(&written);
-        assert!(recorded(&written, &stored).is_some());
-        patch_stored(&mut stored.claim, &annotated);
-        let record = recorded(&written, &stored).unwrap();
+        let node = with_generated_set(&json!({ "spec": { "validatorConfig": config } }));
+        let mut stored = voting_objects(&node);
+        assert!(written_record(&node, &stored).is_some());
+        store_record(&mut stored, &old_record);
+
+        let record = written_record(&node, &stored).unwrap();
+
         let text = record.as_str().unwrap();
         assert!(!text.contains("quorum") && text.contains("written"), "{text}");
     }
 
     #[test]
-    fn a_set_that_was_loaded_ahead_of_a_spec_change_is_recorded() {
-        let mut stored = voting(&generated(&json!({})));
-        let changed = generated(&json!({
+    fn new_quorum_set_is_recorded_even_while_a_spec_change_waits() {
+        let mut stored = voting_objects(&with_generated_set(&json!({})));
+        let changed = with_generated_set(&json!({
             "spec": { "podAnnotations": { "change": "waiting" } },
             "status": { "peers": { "quorum": { "thresholdPercent": 100 } } },
         }));
-        assert_eq!(recorded(&changed, &stored), None);
+        assert_eq!(written_record(&changed, &stored), None);
 
         let set = super::MadeQuorum::of(&changed).unwrap().present.unwrap();
         stored.stateful_set = super::generated_set::replace(stored.stateful_set.unwrap(), &set);
 
-        let record = recorded(&changed, &stored).unwrap();
+        let record = written_record(&changed, &stored).unwrap();
         assert!(
             record.as_str().unwrap().contains(r#""thresholdPercent":100"#),
             "{record}"
@@ -211,30 +224,31 @@ mod tests {
     }
 
     #[test]
-    fn a_growth_that_is_refused_does_not_keep_the_record_back() {
-        let validator = generated(&json!({}));
-        let mut stored = voting(&validator);
-        let small = json!({ "spec": { "resources": { "requests": { "storage": "1Mi" } } } });
-        patch_stored(&mut stored.claim, &small);
-        let record = recorded(&validator, &stored).expect("the record comes first");
-        let annotated = json!({ "metadata": { "annotations": { labels::LEDGER: record } } });
-        patch_stored(&mut stored.claim, &annotated);
-        assert!(decided(&validator, &stored).writes.iter().any(|write| write.may_fail));
+    fn record_is_written_before_a_pvc_expansion_that_may_fail() {
+        let node = with_generated_set(&json!({}));
+        let mut stored = voting_objects(&node);
+        let too_small = json!({ "spec": { "resources": { "requests": { "storage": "1Mi" } } } });
+        patch_stored(&mut stored.claim, &too_small);
+
+        let record = written_record(&node, &stored).expect("the record comes first");
+
+        store_record(&mut stored, &record);
+        assert!(decision_for(&node, &stored).writes.iter().any(|write| write.may_fail));
     }
 
     #[test]
-    fn each_resume_gives_the_volume_a_new_name() {
-        let node = generated(&json!({}));
-        let named = |generation: i64, claim: &str| {
-            let mut stored = at_rest(&node);
+    fn each_resume_gives_the_template_a_new_volume_name() {
+        let node = with_generated_set(&json!({}));
+        let name_on_resume = |generation: i64, pvc_uid: &str| {
+            let mut stored = reconciled_objects(&node);
             let stopped = json!({
                 "metadata": { "generation": generation },
                 "spec": { "replicas": 0 },
                 "status": { "replicas": 0, "readyReplicas": 0 },
             });
             patch_stored(&mut stored.stateful_set, &stopped);
-            patch_stored(&mut stored.claim, &json!({ "metadata": { "uid": claim } }));
-            let mut writes = decided(&node, &stored).writes.into_iter();
+            patch_stored(&mut stored.claim, &json!({ "metadata": { "uid": pvc_uid } }));
+            let mut writes = decision_for(&node, &stored).writes.into_iter();
             let name = writes.find_map(|write| match write.change {
                 Change::Apply(set, ..) => {
                     let name = set["spec"]["template"]["metadata"]["annotations"][labels::VOLUME].as_str();
@@ -244,31 +258,41 @@ mod tests {
             });
             name.unwrap()
         };
-        let names = [named(2, "own"), named(4, "own"), named(2, "restored"), "own".to_owned()];
-        assert_eq!(std::collections::BTreeSet::from(names.clone()).len(), 4);
-        assert_eq!(named(2, "own"), names[0]);
+
+        let first = name_on_resume(2, "original");
+        let later = name_on_resume(4, "original");
+        let on_restored_pvc = name_on_resume(2, "restored");
+
+        assert_eq!(name_on_resume(2, "original"), first, "the name is deterministic");
+        let names = std::collections::BTreeSet::from([first, later, on_restored_pvc, "original".to_owned()]);
+        assert_eq!(
+            names.len(),
+            4,
+            "the names differ from each other and from the PVC's UID"
+        );
     }
 
     #[test]
-    fn a_claim_of_another_network_is_neither_used_nor_owned() {
-        let node = generated(&json!({ "spec": { "storage": { "retentionPolicy": "Delete" } } }));
+    fn pvc_with_ledger_of_another_network_is_neither_used_nor_owned() {
+        let node = with_generated_set(&json!({ "spec": { "storage": { "retentionPolicy": "Delete" } } }));
         let record = json!({ "list": "stellar-peers", "network": "0123456789", "publicKey": KEY }).to_string();
-        let with_claim = |owners: Value| {
-            let mut stored = at_rest(&node);
+        let with_pvc_owners = |owners: Value| {
+            let mut stored = reconciled_objects(&node);
             let metadata = json!({ "annotations": { labels::LEDGER: record }, "ownerReferences": owners });
             patch_stored(&mut stored.claim, &json!({ "metadata": metadata }));
             stored
         };
-        let mut new = with_claim(Value::Null);
-        new.stateful_set = None;
-        let decision = decided(&node, &new);
-        assert_eq!(summarise(&decision).0, [] as [&str; 0]);
+
+        let mut not_started = with_pvc_owners(Value::Null);
+        not_started.stateful_set = None;
+        let decision = decision_for(&node, &not_started);
+        assert_eq!(writes_of(&decision), [] as [&str; 0]);
         let message = &decision.report.unwrap().conditions[0].message;
         assert!(message.contains("holds the ledger of another network"), "{message}");
 
-        // An earlier release has taken it.
+        // If an earlier release made the node own the PVC, the owner reference is removed.
         let owner = json!({ "apiVersion": "v1", "kind": "StellarNode", "name": "a", "uid": node.metadata.uid });
-        let writes = decided(&node, &with_claim(json!([owner]))).writes;
+        let writes = decision_for(&node, &with_pvc_owners(json!([owner]))).writes;
         let [write] = &writes[..] else { panic!("{writes:?}") };
         assert!(
             matches!(&write.change, Change::Metadata(patch, _) if patch["metadata"]["ownerReferences"] == json!([]))
@@ -276,36 +300,53 @@ mod tests {
     }
 
     #[test]
-    fn an_annotation_that_the_spec_sets_is_not_overwritten() {
+    fn record_does_not_overwrite_annotation_from_the_spec() {
         let storage = json!({ "spec": { "storage": { "annotations": { labels::LEDGER: "mine" } } } });
-        for validator in [generated(&storage), node(&storage)] {
-            assert_eq!(summarise(&decided(&validator, &voting(&validator))).0, [] as [&str; 0]);
-        }
-    }
 
-    #[test]
-    fn a_set_that_has_not_voted_is_not_recorded() {
-        let validator = generated(&json!({}));
-        for change in [
-            json!({ "status": { "readyReplicas": 0 } }),
-            json!({ "status": { "updatedReplicas": 0 } }),
-            json!({ "metadata": { "generation": 2 }, "status": { "observedGeneration": 1 } }),
-            json!({ "spec": { "template": { "metadata": { "annotations": { labels::SPEC_HASH: "older" } } } } }),
+        for (case, node) in [
+            ("generated set", with_generated_set(&storage)),
+            ("default set", validator(&storage)),
         ] {
-            let mut stored = voting(&validator);
-            patch_stored(&mut stored.stateful_set, &change);
-            assert_eq!(recorded(&validator, &stored), None, "{change}");
+            let decision = decision_for(&node, &voting_objects(&node));
+
+            assert_eq!(writes_of(&decision), [""; 0], "{case}");
         }
     }
 
     #[test]
-    fn a_suspended_validator_stops_when_discovery_releases_it() {
-        let stored = at_rest(&generated(&json!({})));
+    fn quorum_set_is_not_recorded_before_validator_votes_with_it() {
+        let node = with_generated_set(&json!({}));
+        let unobserved = json!({ "metadata": { "generation": 2 }, "status": { "observedGeneration": 1 } });
+        let older_spec =
+            json!({ "spec": { "template": { "metadata": { "annotations": { labels::SPEC_HASH: "older" } } } } });
+
+        for (case, changes) in [
+            ("pod is not Ready", json!({ "status": { "readyReplicas": 0 } })),
+            ("pod is outdated", json!({ "status": { "updatedReplicas": 0 } })),
+            ("StatefulSet status is stale", unobserved),
+            ("template is from an older spec", older_spec),
+        ] {
+            let mut stored = voting_objects(&node);
+            patch_stored(&mut stored.stateful_set, &changes);
+
+            assert_eq!(written_record(&node, &stored), None, "{case}");
+        }
+    }
+
+    #[test]
+    fn suspended_validator_stops_only_after_joined_becomes_false() {
+        let stored = reconciled_objects(&with_generated_set(&json!({})));
+
         for (joined, writes) in [("True", &[][..]), ("False", &["StatefulSet to 0"])] {
             let conditions = json!([{ "type": "Joined", "status": joined }]);
             let suspended =
-                generated(&json!({ "spec": { "suspended": true }, "status": { "conditions": conditions } }));
-            assert_eq!(summarise(&decided(&suspended, &stored)).0, writes, "Joined is {joined}");
+                with_generated_set(&json!({ "spec": { "suspended": true }, "status": { "conditions": conditions } }));
+
+            assert_eq!(
+                writes_of(&decision_for(&suspended, &stored)),
+                writes,
+                "Joined is {joined}"
+            );
         }
     }
 }

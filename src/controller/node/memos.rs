@@ -83,37 +83,46 @@ mod tests {
         serde_json::from_value(with_value(validator("v"), "/metadata/uid", &json!(uid.to_string()))).unwrap()
     }
 
-    fn memos_of(node: &CachedNode) -> Memos {
+    /// Returns memos whose cache contains only `node`. All other nodes count as deleted.
+    fn memos_with_cached(node: &CachedNode) -> Memos {
         let (nodes, mut writer) = reflector::store();
         writer.apply_watcher_event(&watcher::Event::Apply(node.clone()));
         Memos::new(nodes)
     }
 
     #[test]
-    fn each_node_backs_off_until_it_succeeds() {
-        let memos = memos_of(&node(0));
-        let waits = [0, 0, 1, 0, 0, 0].map(|uid| memos.record_failure(&node(uid)).as_secs());
-        assert_eq!(waits, [2, 4, 2, 8, 15, 15]);
+    fn backoff_doubles_per_node_and_resets_on_success() {
+        let memos = memos_with_cached(&node(0));
+
+        let delays = [0, 0, 1, 0, 0, 0].map(|uid| memos.record_failure(&node(uid)).as_secs());
+        assert_eq!(delays, [2, 4, 2, 8, 15, 15]);
+
         memos.record_success(&node(0));
         assert_eq!(memos.record_failure(&node(0)).as_secs(), 2);
     }
 
     #[test]
-    fn a_spec_is_new_once() {
-        let (memos, mut node) = (memos_of(&node(0)), node(0));
-        for (generation, is_new) in [(1, true), (1, false), (2, true), (2, false)] {
+    fn has_new_spec_is_true_once_per_generation() {
+        let mut node = node(0);
+        let memos = memos_with_cached(&node);
+
+        for generation in [1, 2] {
             node.meta_mut().generation = Some(generation);
-            assert_eq!(memos.has_new_spec(&node), is_new);
+
+            assert!(memos.has_new_spec(&node), "generation {generation}");
+            assert!(!memos.has_new_spec(&node), "generation {generation}");
         }
     }
 
     #[test]
     fn only_deleted_nodes_are_forgotten() {
-        let memos = memos_of(&node(0));
+        let memos = memos_with_cached(&node(0));
+
         for uid in 0..20 {
             memos.record_failure(&node(uid));
         }
+
         assert!(memos.by_uid.lock().unwrap().len() <= 3);
-        assert_eq!(memos.record_failure(&node(0)).as_secs(), 4);
+        assert_eq!(memos.record_failure(&node(0)).as_secs(), 4, "node 0 keeps its backoff");
     }
 }

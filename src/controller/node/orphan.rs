@@ -58,26 +58,28 @@ mod tests {
     }
 
     #[test]
-    fn only_a_pod_without_an_owner_that_stays_is_adopted() {
+    fn only_ownerless_pod_that_is_not_terminating_is_adopted() {
         let labels = json!({
             "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/instance": "a",
             "controller-revision-hash": "a-1",
         });
-        let orphan = pod(&json!({ "labels": labels }));
-        assert_eq!(revision_name(&orphan, "a"), Some("a-1"));
-        assert_eq!(revision_name(&orphan, "b"), None, "another validator's");
         let owner =
             json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "a", "uid": "1", "controller": true });
+        let orphan = pod(&json!({ "labels": labels }));
         let owned = pod(&json!({ "labels": labels, "ownerReferences": [owner] }));
-        assert_eq!(revision_name(&owned, "a"), None, "it goes with its owner");
-        let going = pod(&json!({ "labels": labels, "deletionTimestamp": "2026-01-01T00:00:00Z" }));
-        assert_eq!(revision_name(&going, "a"), None);
-        assert_eq!(revision_name(&pod(&json!({})), "a"), None);
+        let terminating = pod(&json!({ "labels": labels, "deletionTimestamp": "2026-01-01T00:00:00Z" }));
+        let unlabelled = pod(&json!({}));
+
+        assert_eq!(revision_name(&orphan, "a"), Some("a-1"));
+        assert_eq!(revision_name(&orphan, "b"), None, "pod of another validator");
+        assert_eq!(revision_name(&owned, "a"), None);
+        assert_eq!(revision_name(&terminating, "a"), None);
+        assert_eq!(revision_name(&unlabelled, "a"), None);
     }
 
     #[test]
-    fn the_template_of_a_revision_is_the_one_that_the_pod_was_made_from() {
-        let revision = |data: &Value| {
+    fn from_revision_extracts_pod_template_or_returns_unknown() {
+        let from_data = |data: &Value| {
             let revision = json!({ "revision": 1, "data": data });
             from_revision(Some(serde_json::from_value(revision).unwrap()))
         };
@@ -89,9 +91,10 @@ mod tests {
         let expected = json!({
             "metadata": { "annotations": { "stellar.org/spec-hash": "1" } }, "spec": { "containers": [] },
         });
-        assert_eq!(revision(&data), Orphan::Template(expected));
-        assert_eq!(revision(&json!({})), Orphan::Unknown);
-        assert_eq!(revision(&json!({ "spec": { "template": {} } })), Orphan::Unknown);
+
+        assert_eq!(from_data(&data), Orphan::Template(expected));
+        assert_eq!(from_data(&json!({})), Orphan::Unknown);
+        assert_eq!(from_data(&json!({ "spec": { "template": {} } })), Orphan::Unknown);
         assert_eq!(from_revision(None), Orphan::Unknown);
     }
 }

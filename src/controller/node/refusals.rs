@@ -81,23 +81,23 @@ mod tests {
     use kube::core::Status;
 
     use super::*;
-    use crate::controller::node::fixtures::{at_rest, node, server, settings};
+    use crate::controller::node::fixtures::{build_settings, horizon, reconciled_objects, validator};
     use crate::labels;
 
     fn pending(old: &StellarNode, new: &StellarNode) -> Option<Value> {
-        let built = Built::new(Node::from_base(new), &settings().0);
-        pending_stateful_set(new, &built, &at_rest(old))
+        let built = Built::new(Node::from_base(new), &build_settings());
+        pending_stateful_set(new, &built, &reconciled_objects(old))
     }
 
     #[test]
     fn stateful_set_is_pending_only_while_running_validator_awaits_new_template() {
-        let running = node(&json!({}));
-        let suspended = node(&json!({ "spec": { "suspended": true } }));
-        let upgraded = node(&json!({ "spec": { "version": "27.0.0" } }));
-        let restarted = node(&json!({ "metadata": { "annotations": { labels::RESTART: "now" } } }));
-        let upgraded_and_suspended = node(&json!({ "spec": { "version": "27.0.0", "suspended": true } }));
-        let horizon = server(&json!({}));
-        let upgraded_horizon = server(&json!({ "spec": { "version": "27.0.0" } }));
+        let running = validator(&json!({}));
+        let suspended = validator(&json!({ "spec": { "suspended": true } }));
+        let upgraded = validator(&json!({ "spec": { "version": "27.0.0" } }));
+        let restarted = validator(&json!({ "metadata": { "annotations": { labels::RESTART: "now" } } }));
+        let upgraded_and_suspended = validator(&json!({ "spec": { "version": "27.0.0", "suspended": true } }));
+        let running_horizon = horizon(&json!({}));
+        let upgraded_horizon = horizon(&json!({ "spec": { "version": "27.0.0" } }));
 
         for (case, old, new, is_pending) in [
             ("new spec", &running, &upgraded, true),
@@ -110,7 +110,7 @@ mod tests {
                 false,
             ),
             ("being stopped", &running, &upgraded_and_suspended, false),
-            ("Horizon", &horizon, &upgraded_horizon, false),
+            ("Horizon", &running_horizon, &upgraded_horizon, false),
         ] {
             assert_eq!(pending(old, new).is_some(), is_pending, "{case}");
         }
@@ -139,8 +139,8 @@ mod tests {
     #[test]
     fn refusal_names_the_field_when_spec_has_invalid_pod_setting() {
         let sidecar = json!({ "name": "a", "image": "a:1", "resources": { "requests": { "memory": "256MB" } } });
-        let invalid = node(&json!({ "spec": { "sidecars": [sidecar] } }));
-        let valid = node(&json!({}));
+        let invalid = validator(&json!({ "spec": { "sidecars": [sidecar] } }));
+        let valid = validator(&json!({}));
 
         let explained = explain("refused".to_owned(), Node::from_base(&invalid));
 

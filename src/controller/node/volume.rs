@@ -191,16 +191,12 @@ mod tests {
     use super::*;
     use crate::controller::node::write::Change;
 
-    fn claim(owners: &[&str], ours: bool) -> PersistentVolumeClaim {
-        let owners: Vec<Value> = owners
+    fn pvc(owner_uids: &[&str]) -> PersistentVolumeClaim {
+        let owners: Vec<Value> = owner_uids
             .iter()
             .map(|uid| json!({ "apiVersion": "a/v1", "kind": "K", "name": "n", "uid": uid }))
             .collect();
-        let labels = if ours {
-            json!({ labels::MANAGED_BY: labels::OPERATOR })
-        } else {
-            json!({})
-        };
+        let labels = json!({ labels::MANAGED_BY: labels::OPERATOR });
         let metadata = json!({ "name": "c", "labels": labels, "ownerReferences": owners, "resourceVersion": "7" });
         serde_json::from_value(json!({ "metadata": metadata })).unwrap()
     }
@@ -211,42 +207,63 @@ mod tests {
     }
 
     #[test]
-    fn the_status_says_what_is_in_force_and_not_what_is_asked_for() {
-        for (owners, in_force) in [(&["1"][..], Delete), (&[], Retain), (&["2"], Retain)] {
-            let status = retention(Delete).effective_status(Some(&claim(owners, true)), "1");
-            let status = status.map(|status| (status.claim, status.retention_policy));
-            assert_eq!(status, Some(("c".to_owned(), in_force)), "{owners:?}");
+    fn status_reports_delete_policy_only_once_node_owns_the_pvc() {
+        for (case, pvc, expected) in [
+            ("owned by the node", pvc(&["node"]), Delete),
+            ("no owner", pvc(&[]), Retain),
+            ("another owner", pvc(&["other"]), Retain),
+        ] {
+            let status = retention(Delete).effective_status(Some(&pvc), "node").expect(case);
+
+            assert_eq!(status.claim, "c", "{case}");
+            assert_eq!(status.retention_policy, expected, "{case}");
         }
-        assert!(retention(Delete).effective_status(None, "1").is_none());
+        assert!(retention(Delete).effective_status(None, "node").is_none());
     }
 
     #[test]
-    fn a_retained_claim_is_taken_from_its_node_and_from_no_other_owner() {
-        let left = |claim: &PersistentVolumeClaim, policy| {
-            let write = retention(policy).owner_removal(Some(claim), "1")?;
+    fn retain_policy_removes_only_the_node_from_pvc_owners() {
+        let owners_after_write = |pvc: &PersistentVolumeClaim, policy| {
+            let write = retention(policy).owner_removal(Some(pvc), "node")?;
             let Change::Metadata(patch, _) = write.change else {
                 panic!("{write:?}");
             };
             assert_eq!(patch["metadata"]["resourceVersion"], "7");
             patch["metadata"]["ownerReferences"].as_array().map(Vec::len)
         };
-        assert_eq!(left(&claim(&["1"], true), Retain), Some(0));
-        assert_eq!(left(&claim(&["1", "2"], true), Retain), Some(1));
-        assert_eq!(left(&claim(&["2"], true), Retain), None);
-        assert_eq!(left(&claim(&["1"], false), Retain), None);
-        assert_eq!(left(&claim(&["1"], true), Delete), None);
+        let mut unmanaged = pvc(&["node"]);
+        unmanaged.metadata.labels = Some(Default::default());
+
+        for (case, pvc, policy, expected) in [
+            ("owned by the node", pvc(&["node"]), Retain, Some(0)),
+            ("two owners", pvc(&["node", "other"]), Retain, Some(1)),
+            ("another owner", pvc(&["other"]), Retain, None),
+            ("not managed by the operator", unmanaged, Retain, None),
+            ("policy Delete", pvc(&["node"]), Delete, None),
+        ] {
+            assert_eq!(owners_after_write(&pvc, policy), expected, "{case}");
+        }
     }
 
     #[test]
-    fn what_is_asked_for_is_read_of_nodes_that_cannot_be_parsed_too() {
-        let asked = |spec: Value| Retention::asked("v1", &spec).map(|asked| (asked.claim, asked.policy));
-        let of = |name: &str, policy| Some((name.to_owned(), policy));
-        let unreadable =
+    fn retention_policy_is_read_even_from_an_unparsable_spec() {
+        let unparsable =
             json!({ "nodeType": "Validator", "replicas": "x", "storage": { "retentionPolicy": "Retain" } });
-        assert_eq!(asked(unreadable), of("data-v1-0", Retain));
-        assert_eq!(asked(json!({ "nodeType": "Validator" })), of("data-v1-0", Retain));
-        let delete = json!({ "nodeType": "SorobanRpc", "storage": { "retentionPolicy": "Delete" } });
-        assert_eq!(asked(delete), of("v1-data", Delete));
-        assert_eq!(asked(json!({ "nodeType": "Horizon" })), None);
+        let validator = json!({ "nodeType": "Validator" });
+        let rpc = json!({ "nodeType": "SorobanRpc", "storage": { "retentionPolicy": "Delete" } });
+
+        for (case, spec, expected) in [
+            ("unparsable validator", unparsable, Some(("data-v1-0", Retain))),
+            ("validator with defaults", validator, Some(("data-v1-0", Retain))),
+            ("RPC", rpc, Some(("v1-data", Delete))),
+            ("Horizon has no PVC", json!({ "nodeType": "Horizon" }), None),
+        ] {
+            let retention = Retention::asked("v1", &spec);
+
+            let actual = retention
+                .as_ref()
+                .map(|retention| (retention.claim.as_str(), retention.policy));
+            assert_eq!(actual, expected, "{case}");
+        }
     }
 }

@@ -114,7 +114,26 @@ mod tests {
 
     use super::*;
 
-    fn stored(replicas: i32, present: i32, spec_hash: &str, operator_image: &str) -> StatefulSet {
+    const RUNNING: Scale = Scale { replicas: 1, pods: 1 };
+    const STOPPING: Scale = Scale { replicas: 0, pods: 1 };
+    const STOPPED: Scale = Scale { replicas: 0, pods: 0 };
+
+    #[derive(Clone, Copy)]
+    struct Scale {
+        replicas: i32,
+        pods: i32,
+    }
+
+    fn desired(replicas: i32) -> DesiredWorkload<'static> {
+        DesiredWorkload {
+            replicas,
+            spec_hash: "new",
+            template: "new",
+            operator_image: "operator:2",
+        }
+    }
+
+    fn stored(scale: Scale, spec_hash: &str, operator_image: &str) -> StatefulSet {
         let template = json!({
             "metadata": { "annotations": { labels::SPEC_HASH: spec_hash } },
             "spec": {
@@ -122,119 +141,74 @@ mod tests {
                 "initContainers": [{ "name": labels::RENDER_CONTAINER, "image": operator_image }],
             },
         });
-        let spec = json!({ "replicas": replicas, "selector": {}, "serviceName": "a", "template": template });
-        serde_json::from_value(json!({ "spec": spec, "status": { "replicas": present } })).unwrap()
+        let spec = json!({ "replicas": scale.replicas, "selector": {}, "serviceName": "a", "template": template });
+        serde_json::from_value(json!({ "spec": spec, "status": { "replicas": scale.pods } })).unwrap()
     }
 
     #[test]
-    fn who_runs_keeps_its_template_and_who_is_stopped_gets_the_present_one() {
-        let step = |base_config, part| WorkloadStep {
-            may_update_config: base_config,
-            part,
-        };
-        for (what, stored, replicas, expected) in [
-            ("at rest", stored(1, 1, "new", "p:2"), 1, step(true, Part::Replicas(1))),
-            (
-                "runs with an older spec",
-                stored(1, 1, "old", "p:2"),
-                1,
-                step(false, Part::Replicas(1)),
-            ),
-            (
-                "runs with an older program",
-                stored(1, 1, "new", "p:1"),
-                1,
-                step(true, Part::Replicas(1)),
-            ),
-            (
-                "its pod has not ended",
-                stored(0, 1, "old", "p:2"),
-                1,
-                step(false, Part::Replicas(1)),
-            ),
-            (
-                "stopped, and comes back",
-                stored(0, 0, "new", "p:2"),
-                1,
-                step(true, Part::Replicas(1)),
-            ),
-            (
-                "comes back with a newer spec",
-                stored(0, 0, "old", "p:2"),
-                1,
-                step(true, Part::Whole),
-            ),
-            (
-                "comes back with a newer program",
-                stored(0, 0, "new", "p:1"),
-                1,
-                step(true, Part::Whole),
-            ),
-            (
-                "stays stopped",
-                stored(0, 0, "new", "p:2"),
-                0,
-                step(true, Part::Nothing),
-            ),
-            (
-                "stopped, with a newer spec",
-                stored(0, 0, "old", "p:2"),
-                0,
-                step(true, Part::Whole),
-            ),
-            (
-                "is being stopped",
-                stored(0, 1, "new", "p:2"),
-                0,
-                step(true, Part::Nothing),
-            ),
-        ] {
-            let desired = DesiredWorkload {
-                replicas,
-                spec_hash: "new",
-                template: "new",
-                operator_image: "p:2",
+    fn template_is_replaced_only_while_validator_has_no_pod() {
+        let up_to_date = |scale| stored(scale, "new", "operator:2");
+        let old_spec = |scale| stored(scale, "old", "operator:2");
+        let old_operator = |scale| stored(scale, "new", "operator:1");
+
+        #[rustfmt::skip]
+        let cases = [
+            ("running",                        up_to_date(RUNNING),   desired(1), Part::Replicas(1), true),
+            ("running, older spec",            old_spec(RUNNING),     desired(1), Part::Replicas(1), false),
+            ("running, older operator",        old_operator(RUNNING), desired(1), Part::Replicas(1), true),
+            ("resumed before the pod is gone", old_spec(STOPPING),    desired(1), Part::Replicas(1), false),
+            ("resumed",                        up_to_date(STOPPED),   desired(1), Part::Replicas(1), true),
+            ("resumed, older spec",            old_spec(STOPPED),     desired(1), Part::Whole,       true),
+            ("resumed, older operator",        old_operator(STOPPED), desired(1), Part::Whole,       true),
+            ("stopped",                        up_to_date(STOPPED),   desired(0), Part::Nothing,     true),
+            ("stopped, older spec",            old_spec(STOPPED),     desired(0), Part::Whole,       true),
+            ("stopping",                       up_to_date(STOPPING),  desired(0), Part::Nothing,     true),
+        ];
+        for (case, stored, desired, part, may_update_config) in cases {
+            let expected = WorkloadStep {
+                may_update_config,
+                part,
             };
-            assert_eq!(WorkloadStep::new(&stored, desired), expected, "{what}");
+            assert_eq!(WorkloadStep::new(&stored, desired), expected, "{case}");
         }
     }
 
     #[test]
-    fn a_pod_that_only_reports_its_key_is_replaced_at_once() {
-        let mut waits = stored(1, 1, "old", "p:2");
-        let pod = waits.spec.as_mut().unwrap().template.spec.as_mut().unwrap();
+    fn template_is_replaced_at_once_when_pod_only_reports_its_key() {
+        let mut set = stored(RUNNING, "old", "operator:2");
+        let pod = set.spec.as_mut().unwrap().template.spec.as_mut().unwrap();
         pod.init_containers.as_mut().unwrap()[0].args = Some(vec![ONLY_KEY_FLAG.to_owned()]);
-        let desired = DesiredWorkload {
-            replicas: 1,
-            spec_hash: "new",
-            template: "new",
-            operator_image: "p:2",
-        };
-        assert_eq!(WorkloadStep::new(&waits, desired).part, Part::Whole);
+
+        assert_eq!(WorkloadStep::new(&set, desired(1)).part, Part::Whole);
     }
 
     #[test]
-    fn the_claims_of_second_pods_are_named() {
-        let set = |replicas: i32, present: i32, claims: &[&str]| {
-            let mut set = stored(replicas, present, "new", "p:2");
+    fn warning_about_extra_pods_lists_their_pvcs() {
+        let warning = |replicas: i32, pods: i32, pvc_templates: &[&str]| {
+            let mut set = stored(Scale { replicas, pods }, "new", "operator:2");
             set.metadata.name = Some("a".to_owned());
-            let claims = claims.iter().map(|name| json!({ "metadata": { "name": name } }));
-            let claims = serde_json::from_value(claims.collect()).unwrap();
-            set.spec.as_mut().unwrap().volume_claim_templates = Some(claims);
+            let templates = pvc_templates.iter().map(|name| json!({ "metadata": { "name": name } }));
+            let templates = serde_json::from_value(templates.collect()).unwrap();
+            set.spec.as_mut().unwrap().volume_claim_templates = Some(templates);
             extra_pods_warning(&set, 1)
         };
-        assert_eq!(set(1, 1, &["data"]), None);
-        assert_eq!(set(0, 1, &["data"]), None);
-        let told =
+        let scaled =
             "the StatefulSet was set to 2 pods, which would all use the same seed, so the operator scaled it to 1";
-        assert_eq!(set(2, 2, &[]).as_deref(), Some(told));
-        let claims = "; delete any PVCs left behind by the extra pods: ";
-        assert_eq!(set(2, 1, &["data"]), Some(format!("{told}{claims}data-a-1")));
+        let listing = |pvcs: &str| {
+            Some(format!(
+                "{scaled}; delete any PVCs left behind by the extra pods: {pvcs}"
+            ))
+        };
+
+        assert_eq!(warning(1, 1, &["data"]), None);
+        assert_eq!(warning(0, 1, &["data"]), None);
+        assert_eq!(warning(2, 2, &[]).as_deref(), Some(scaled));
+        assert_eq!(warning(2, 1, &["data"]), listing("data-a-1"));
         assert_eq!(
-            set(2, 3, &["data", "b"]),
-            Some(format!("{told}{claims}data-a-1, data-a-2, b-a-1, b-a-2"))
+            warning(2, 3, &["data", "b"]),
+            listing("data-a-1, data-a-2, b-a-1, b-a-2")
         );
-        let many = set(i32::MAX, 1, &["data"]).unwrap();
-        assert!(many.ends_with("data-a-6, data-a-7 and so on"), "{many}");
+        let truncated = warning(i32::MAX, 1, &["data"]).unwrap();
+        assert!(truncated.ends_with("data-a-6, data-a-7 and so on"), "{truncated}");
     }
 }

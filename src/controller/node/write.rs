@@ -118,35 +118,36 @@ mod tests {
 
     use super::*;
 
+    /// Returns a ConfigMap with UID 7.
+    fn config_map(owner_uids: &[&str], managed_by: &str) -> ConfigMap {
+        let owner = |uid: &&str| json!({ "apiVersion": "a/v1", "kind": "K", "name": "x", "uid": uid });
+        let metadata = json!({
+            "name": "x", "uid": "7", "labels": { labels::MANAGED_BY: managed_by },
+            "ownerReferences": owner_uids.iter().map(owner).collect::<Vec<_>>(),
+        });
+        serde_json::from_value(json!({ "metadata": metadata })).unwrap()
+    }
+
     #[test]
-    fn only_an_object_of_the_node_is_deleted() {
-        let ours = labels::OPERATOR;
-        for (owners, manager, is_going, is_deleted) in [
-            (&["1"][..], ours, false, true),
-            (&["2", "1"], ours, false, true),
-            (&["2"], ours, false, false),
-            (&[], ours, false, false),
-            (&["1"], "another", false, false),
-            (&["1"], ours, true, false),
+    fn delete_owned_deletes_only_managed_objects_that_the_node_owns() {
+        let owned_by = |owner_uids: &[&str]| config_map(owner_uids, labels::OPERATOR);
+        let mut terminating = owned_by(&["node"]);
+        terminating.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+
+        for (case, stored, is_deleted) in [
+            ("owned by the node", owned_by(&["node"]), true),
+            ("two owners", owned_by(&["other", "node"]), true),
+            ("another owner", owned_by(&["other"]), false),
+            ("no owner", owned_by(&[]), false),
+            ("managed by another program", config_map(&["node"], "another"), false),
+            ("already terminating", terminating, false),
         ] {
-            let owner = |uid: &&str| json!({ "apiVersion": "a/v1", "kind": "K", "name": "x", "uid": uid });
-            let mut metadata = json!({
-                "name": "x", "uid": "7", "labels": { labels::MANAGED_BY: manager },
-                "ownerReferences": owners.iter().map(owner).collect::<Vec<_>>(),
-            });
-            if is_going {
-                metadata["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-            }
-            let stored: ConfigMap = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
-            let write = delete_owned(Some(&stored), "1");
-            // The object that was read, and no other of its name.
+            let write = delete_owned(Some(&stored), "node");
+
+            // The UID protects a newer object of the same name.
             let expected = is_deleted.then(|| Change::Delete("7".to_owned()));
-            assert_eq!(
-                write.map(|write| write.change),
-                expected,
-                "{owners:?} {manager} {is_going}"
-            );
+            assert_eq!(write.map(|write| write.change), expected, "{case}");
         }
-        assert_eq!(delete_owned::<ConfigMap>(None, "1"), None);
+        assert_eq!(delete_owned::<ConfigMap>(None, "node"), None);
     }
 }
