@@ -26,10 +26,12 @@
 //! [`OrganisationGuard`] combines these for the gate and the status. Nothing here does I/O.
 
 mod eviction;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod interrupted;
 mod members;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod timing;
 pub(crate) mod window;
 #[cfg(test)]

@@ -1,494 +1,413 @@
+//! Tests when a validator's organisation blocks its restart or eviction.
+//!
+//! Without rollout spacing, validator `b` of the members `abc` may begin a restart in ledgers 12 to 15, 48 to 51, 84 to
+//! 87, and so on. These ranges are its restart windows.
+
 use std::sync::Arc;
 
+use super::fixtures::{Cluster, public_key};
 use super::*;
-use crate::controller::discovery::decide::{Plan, make_plan};
-use crate::controller::model::conditions::PodBlocked;
+use crate::controller::discovery::decide::make_plan;
+use crate::controller::model::conditions::{Finding, PodBlocked};
 use crate::controller::model::options::Options;
-use crate::controller::model::roster::Details;
-use crate::controller::model::snapshot::{Blocked, PublishedBudget, SlotLease};
-use crate::controller::observe::observed::Observed;
+use crate::controller::model::snapshot::{Blocked, PublishedBudget};
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::rollout::plan::Step;
-use crate::controller::samples::{at, list_id, member, pod_mut, slot, snapshot, workload_mut};
-use crate::crd::Network;
+use crate::controller::samples::{at, list_id, pod_mut, slot, workload_mut};
 use crate::labels;
 use crate::pod_messages::maintenance::MaintenanceReport;
 
 const PRIVATE: &str = "Ours ; 2026";
-
-fn key(name: char) -> String {
-    format!("G{}", name.to_ascii_uppercase())
-}
-
-/// What one operator sees of an organisation whose validators have names of one letter.
-pub(crate) struct Cluster(pub(crate) Observed);
-
-impl Cluster {
-    /// It runs the validators `here`. All vote, and the first has a changed spec. It has no spacing.
-    pub(crate) fn new(network: &str, here: &str, members: &str) -> Self {
-        let validators = here.chars().map(|name| {
-            let mut validator = member(&name.to_string(), &format!("10.0.0.{}", u32::from(name)));
-            (validator.network, validator.public_key) = (Network::parse(network), Some(key(name)));
-            validator.spec_hash = Some(if here.starts_with(name) { "new" } else { "old" }.to_owned());
-            workload_mut(&mut validator).spec_hash = Some("old".to_owned());
-            pod_mut(&mut validator).voting_since = Some(at(10));
-            pod_mut(&mut validator).list = Some(labels::DEFAULT_PEERS_CONFIG_MAP.to_owned());
-            validator
-        });
-        let mut observed = Observed::from(snapshot(validators.collect()));
-        let affiliation = OrgMembership {
-            desired_members: Arc::new(
-                members
-                    .chars()
-                    .map(|name| (key(name), format!("core-{name}")))
-                    .collect(),
-            ),
-            monitored_keys: Some(members.chars().map(key).collect()),
-            ..OrgMembership::default()
-        };
-        for validator in &observed.snapshot.validators {
-            observed.roster.get_mut(&validator.id).organisation = Some(affiliation.clone());
-        }
-        observed.spacing = Spacing::NONE;
-        Self(observed)
-    }
-
-    /// The pod of the first validator reports this ledger, and that all others are present but `absent`.
-    pub(super) fn reports(&mut self, ledger: u32, absent: &[(char, Presence)]) -> &mut Self {
-        let own = self.validator(0).public_key.clone();
-        let keys = self.affiliation().monitored_keys.clone().unwrap();
-        let others = keys.into_iter().filter(|key| Some(key) != own.as_ref());
-        let mut colleagues: BTreeMap<_, _> = others.map(|key| (key, Presence::Present)).collect();
-        colleagues.extend(absent.iter().map(|(name, presence)| (key(*name), *presence)));
-        self.answers(Some(MaintenanceReport {
-            ledger: Some(ledger),
-            colleagues,
-            ..MaintenanceReport::default()
-        }))
-    }
-
-    pub(super) fn answers(&mut self, answer: Option<MaintenanceReport>) -> &mut Self {
-        self.details().polled.maintenance = answer.into();
-        self
-    }
-
-    fn validator(&mut self, index: usize) -> &mut Validator {
-        &mut self.0.snapshot.validators[index]
-    }
-
-    pub(super) fn affiliation(&mut self) -> &mut OrgMembership {
-        self.details().organisation.as_mut().unwrap()
-    }
-
-    fn details(&mut self) -> &mut Details {
-        self.0.roster.get_mut(&self.0.snapshot.validators[0].id)
-    }
-
-    /// Why the organisation holds the first validator; empty if it may go.
-    pub(super) fn holds(&self) -> String {
-        self.holds_for(Cause::SpecChanged)
-    }
-
-    fn holds_for(&self, cause: Cause) -> String {
-        let guard = OrganisationGuard::new(&self.0.snapshot, &self.0.roster, self.0.spacing);
-        let first = &self.0.snapshot.validators[0];
-        match guard
-            .check_members(first, cause, &[])
-            .or_else(|| guard.check_timing(first, cause))
-        {
-            Some(objection) if objection.may_be_overridden => format!("{} (may be overridden)", objection.message),
-            objection => objection.map(|objection| objection.message).unwrap_or_default(),
-        }
-    }
-
-    fn plan(&self) -> Plan {
-        make_plan(&self.0, &Options::default())
-    }
-
-    /// Stores what a plan says, as the status writer would.
-    fn store(&mut self) {
-        let mut statuses = self.plan().organisations.statuses;
-        for id in self.0.snapshot.validators.iter().map(|one| &one.id) {
-            let affiliation = self.0.roster.get_mut(id).organisation.as_mut().unwrap();
-            affiliation.stored_status = statuses.remove(id).unwrap_or_default();
-        }
-    }
-
-    fn with_slots(&mut self, slots: Vec<Slot>) {
-        let network = self.validator(0).network.short_hash().to_owned();
-        let lease = SlotLease {
-            readable: true,
-            slots,
-            ..SlotLease::default()
-        };
-        self.0.snapshot.slots.insert(network, lease);
-    }
-
-    /// The evictions that the group's budget is to allow, and whether it is strict. No slot closes it.
-    fn budget(&mut self) -> (u32, bool) {
-        self.validator(0).spec_hash = Some("old".to_owned());
-        let (plan, list) = (self.plan(), list_id("stellar"));
-        let most = plan.budgets.iter().find_map(|step| match step {
-            BudgetStep::Write {
-                id, max_unavailable, ..
-            } if *id == list => Some(*max_unavailable),
-            _ => None,
-        });
-        (most.unwrap(), plan.strict_budgets.contains(&list))
-    }
-}
+const C_IS_MISSING: &[(char, Presence)] = &[('c', Presence::Missing)];
 
 type Change = fn(&mut Cluster);
 
-/// An empty `expected` means that the validator may go.
-fn assert_holds(what: &str, cluster: &Cluster, expected: &str) {
-    let reason = cluster.holds();
-    assert!(
-        reason.contains(expected) && reason.is_empty() == expected.is_empty(),
-        "{what}: {reason}"
-    );
+/// Asserts that the first validator's spec change is blocked with a message that contains `expected`, or not at all.
+#[track_caller]
+fn assert_hold(case: &str, cluster: &Cluster, expected: Option<&str>) {
+    let hold = cluster.hold(Cause::SpecChanged);
+    let is_as_expected = match expected {
+        Some(expected) => hold.as_ref().is_some_and(|message| message.contains(expected)),
+        None => hold.is_none(),
+    };
+    assert!(is_as_expected, "{case}: expected {expected:?}, got {hold:?}");
+}
+
+fn make_unready(cluster: &mut Cluster) {
+    pod_mut(cluster.validator(0)).voting_since = None;
+}
+
+/// Pods from an earlier release of the operator do not report on the other members.
+fn use_old_pod(cluster: &mut Cluster) {
+    cluster.membership().monitored_keys = None;
+}
+
+fn remove_members_from_spec(cluster: &mut Cluster) {
+    cluster.membership().desired_members = Arc::default();
+}
+
+/// Returns the first validator's `Reconciling` or `Stalled` condition.
+fn progress_condition(cluster: &Cluster) -> Finding {
+    let (_, mut report) = cluster.plan().reports.pop_first().unwrap();
+    report.conditions.pop().unwrap()
 }
 
 #[test]
-fn alone_in_its_cluster_it_goes_early_in_its_window_while_the_others_take_part() {
-    let cases: [(&str, Change, &str); 12] = [
-        ("its first ledger", |it| _ = it.reports(48, &[]), ""),
-        ("its fourth", |it| _ = it.reports(51, &[]), ""),
-        ("its fifth", |it| _ = it.reports(52, &[]), "covers ledgers 84 to 87"),
-        (
-            "another's window",
-            |it| _ = it.reports(36, &[]),
-            "covers ledgers 48 to 51",
-        ),
-        (
-            "one is missing",
-            |it| _ = it.reports(48, &[('c', Presence::Missing)]),
-            "waiting for core-c of the same organisation, which is not taking part in consensus, or is not connected",
-        ),
-        (
-            "another list",
-            |it| _ = it.reports(48, &[('a', Presence::OtherMembers)]),
-            "core-a may be configured with different organisation members",
-        ),
-        ("a new leader", |_| {}, "has not been polled"),
-        ("a blocked port", |it| _ = it.answers(None), "does not answer"),
-        (
-            "an earlier release",
-            |it| it.affiliation().monitored_keys = None,
-            "earlier release",
-        ),
-        (
-            "a spec that drops them",
-            |it| it.reports(48, &[]).affiliation().desired_members = Arc::default(),
-            "changes the members of the organisation",
-        ),
-        (
-            "it does not vote",
-            |it| pod_mut(it.validator(0)).voting_since = None,
-            "",
-        ),
-        (
-            "it only looks unready",
-            |it| pod_mut(it.reports(36, &[]).validator(0)).voting_since = None,
-            "restart window",
-        ),
-    ];
+fn restart_waits_for_window_when_members_are_remote() {
     for network in ["mainnet", PRIVATE] {
-        for (what, change, expected) in cases {
-            let mut cluster = Cluster::new(network, "b", "abc");
-            change(&mut cluster);
-            assert_holds(what, &cluster, expected);
-        }
-    }
-}
-
-#[test]
-fn across_operators_a_template_waits_for_a_spaced_window_and_for_steady_colleagues() {
-    for network in ["mainnet", PRIVATE] {
-        for (ledger, missed, expected) in [
-            (
-                48,
-                None,
-                "264 to 267, and opens in about 18 min at 5 s per ledger (may be overridden)",
-            ),
-            (264, None, ""),
-            (264, Some(136), ""),
-            (264, Some(138), "266 to 267"),
-            (
-                264,
-                Some(140),
-                "660 to 663, and opens in about 33 min at 5 s per ledger (core-c was missing at ledger 140)",
-            ),
+        for (case, ledger, expected) in [
+            ("first ledger of the window", 48, None),
+            ("last ledger of the window", 51, None),
+            ("just after the window", 52, Some("covers ledgers 84 to 87")),
+            ("another member's window", 36, Some("covers ledgers 48 to 51")),
         ] {
             let mut cluster = Cluster::new(network, "b", "abc");
-            cluster.0.spacing = Spacing::default();
-            let mut report = cluster
-                .reports(ledger, &[])
-                .details()
-                .polled
-                .maintenance
-                .report()
-                .unwrap()
-                .clone();
-            report.missed.extend(missed.map(|at| (key('c'), at)));
-            assert_holds("a template", cluster.answers(Some(report)), expected);
-            assert_eq!(cluster.holds_for(Cause::PeersChanged), "");
-            pod_mut(cluster.answers(None).validator(0)).voting_since = None;
-            assert_holds("it does not vote", &cluster, "");
+
+            cluster.report(ledger, &[]);
+
+            assert_hold(&format!("{case} on {network}"), &cluster, expected);
         }
     }
 }
 
-/// The spec of the first validator changed at second 500, and it stopped voting at second 600.
-fn stopped_while_waiting(network: &str, here: &str) -> Cluster {
-    let mut cluster = Cluster::new(network, here, "abc");
+#[test]
+fn voting_validator_restarts_only_when_pod_reports_all_remote_members() {
+    let missing =
+        "waiting for core-c of the same organisation, which is not taking part in consensus, or is not connected";
+    let cases: [(&str, Change, Option<&str>); 8] = [
+        (
+            "member is missing",
+            |cluster| cluster.report(48, C_IS_MISSING),
+            Some(missing),
+        ),
+        (
+            "member lists other members",
+            |cluster| cluster.report(48, &[('a', Presence::OtherMembers)]),
+            Some("core-a may be configured with different organisation members"),
+        ),
+        ("pod not polled yet", |_| {}, Some("has not been polled")),
+        (
+            "no response",
+            |cluster| cluster.set_response(None),
+            Some("does not answer"),
+        ),
+        ("pod from an earlier release", use_old_pod, Some("earlier release")),
+        (
+            "new spec drops the members",
+            |cluster| {
+                cluster.report(48, &[]);
+                remove_members_from_spec(cluster);
+            },
+            Some("changes the members of the organisation"),
+        ),
+        ("validator does not vote", make_unready, None),
+        (
+            "pod is not Ready, but reports a ledger",
+            |cluster| {
+                cluster.report(36, &[]);
+                make_unready(cluster);
+            },
+            Some("restart window"),
+        ),
+    ];
+
+    for network in ["mainnet", PRIVATE] {
+        for (case, change, expected) in cases {
+            let mut cluster = Cluster::new(network, "b", "abc");
+
+            change(&mut cluster);
+
+            assert_hold(&format!("{case} on {network}"), &cluster, expected);
+        }
+    }
+}
+
+#[test]
+fn spec_change_waits_for_spaced_window_and_stable_remote_members() {
+    let next_window = "264 to 267, and opens in about 18 min at 5 s per ledger (may be overridden)";
+    let later_window = "660 to 663, and opens in about 33 min at 5 s per ledger (core-c was missing at ledger 140)";
+
+    for network in ["mainnet", PRIVATE] {
+        for (case, ledger, c_missing_at, expected) in [
+            ("window skipped by the spacing", 48, None, Some(next_window)),
+            ("spaced window", 264, None, None),
+            ("c was missing 128 ledgers ago", 264, Some(136), None),
+            ("c was missing 126 ledgers ago", 264, Some(138), Some("266 to 267")),
+            ("c was missing 124 ledgers ago", 264, Some(140), Some(later_window)),
+        ] {
+            let case = format!("{case} on {network}");
+            let mut cluster = Cluster::new(network, "b", "abc");
+            cluster.0.spacing = Spacing::default();
+            cluster.report(ledger, &[]);
+            let mut report = cluster.details().polled.maintenance.report().unwrap().clone();
+            report
+                .missed
+                .extend(c_missing_at.map(|ledger| (public_key('c'), ledger)));
+            cluster.set_response(Some(report));
+
+            assert_hold(&case, &cluster, expected);
+            assert_eq!(cluster.hold(Cause::PeersChanged), None, "{case}");
+
+            cluster.set_response(None);
+            make_unready(&mut cluster);
+            assert_hold(&format!("{case}, not voting"), &cluster, None);
+        }
+    }
+}
+
+/// Returns a cluster whose first validator got a new spec at second 500, and stopped voting at second 600.
+fn stopped_while_waiting(network: &str, local: &str) -> Cluster {
+    let mut cluster = Cluster::new(network, local, "abc");
     cluster.0.spacing = Spacing::default();
-    let validator = cluster.answers(None).validator(0);
-    validator.changed = Some(at(500));
-    (pod_mut(validator).voting_since, pod_mut(validator).silent_since) = (None, Some(at(600)));
+    cluster.set_response(None);
+    cluster.validator(0).changed = Some(at(500));
+    make_unready(&mut cluster);
+    pod_mut(cluster.validator(0)).silent_since = Some(at(600));
     cluster
 }
 
-/// A write to the first StellarNode at second 700, after which it is to have this template.
-fn write(cluster: &mut Cluster, template: Option<&str>) {
-    cluster.store();
-    let validator = cluster.validator(0);
-    (validator.changed, validator.spec_hash) = (Some(at(700)), template.map(str::to_owned));
-    cluster.store();
+/// Edits the first StellarNode at second 700. `None` stands for an invalid spec, and a suffix such as `.1` for a
+/// requested restart.
+fn edit_node(cluster: &mut Cluster, spec_hash: Option<&str>) {
+    cluster.store_statuses();
+    cluster.validator(0).changed = Some(at(700));
+    cluster.validator(0).spec_hash = spec_hash.map(str::to_owned);
+    cluster.store_statuses();
+}
+
+fn lose_pod(cluster: &mut Cluster, second: i64) {
+    cluster.validator(0).pod = None;
+    workload_mut(cluster.validator(0)).member.as_mut().unwrap().lost = Some(at(second));
 }
 
 #[test]
-fn a_validator_that_stops_voting_skips_its_turn_only_for_a_repair() {
-    fn loses_pod(validator: &mut Validator, second: i64) {
-        validator.pod = None;
-        workload_mut(validator).member.as_mut().unwrap().lost = Some(at(second));
-    }
+fn change_stays_blocked_after_validator_stops_voting_unless_a_repair() {
+    let request_second_restart: Change = |cluster| {
+        cluster.validator(0).spec_hash = Some("old.1".to_owned());
+        edit_node(cluster, Some("old.2"));
+    };
+    let revert_invalid_edit: Change = |cluster| {
+        edit_node(cluster, None);
+        edit_node(cluster, Some("new"));
+    };
+    let mark_never_voted: Change = |cluster| {
+        workload_mut(cluster.validator(0)).member.as_mut().unwrap().never_voted = true;
+    };
+    #[rustfmt::skip]
     let cases: [(&str, Change, bool); 13] = [
-        ("it lost its quorum", |_| {}, true),
-        (
-            "it is being evicted",
-            |it| pod_mut(it.validator(0)).silent_since = None,
-            true,
-        ),
-        ("it was evicted", |it| loses_pod(it.validator(0), 600), true),
-        ("a later change", |it| write(it, Some("repaired")), false),
-        ("a label", |it| write(it, Some("new")), true),
-        ("a request to restart", |it| write(it, Some("new.1")), true),
-        (
-            "a second request, and no changed spec",
-            |it| {
-                it.validator(0).spec_hash = Some("old.1".to_owned());
-                write(it, Some("old.2"));
-            },
-            false,
-        ),
-        (
-            "an invalid spec that is taken back",
-            |it| {
-                write(it, None);
-                write(it, Some("new"));
-            },
-            true,
-        ),
-        ("a change without a pod", |it| loses_pod(it.validator(0), 400), false),
-        (
-            "it never joined",
-            |it| workload_mut(it.validator(0)).member = None,
-            false,
-        ),
-        (
-            "it never voted",
-            |it| workload_mut(it.validator(0)).member.as_mut().unwrap().never_voted = true,
-            false,
-        ),
-        ("drift", |it| it.validator(0).spec_hash = Some("old".to_owned()), false),
-        ("no spacing", |it| it.0.spacing = Spacing::NONE, false),
+        ("lost its quorum", |_| {}, true),
+        ("being evicted", |cluster| pod_mut(cluster.validator(0)).silent_since = None, true),
+        ("evicted", |cluster| lose_pod(cluster, 600), true),
+        ("spec edited after the stop", |cluster| edit_node(cluster, Some("repaired")), false),
+        ("label edited after the stop", |cluster| edit_node(cluster, Some("new")), true),
+        ("restart requested", |cluster| edit_node(cluster, Some("new.1")), true),
+        ("second restart requested, without a spec change", request_second_restart, false),
+        ("invalid edit reverted", revert_invalid_edit, true),
+        ("pod lost before the spec change", |cluster| lose_pod(cluster, 400), false),
+        ("never joined", |cluster| workload_mut(cluster.validator(0)).member = None, false),
+        ("never voted", mark_never_voted, false),
+        ("no spec change, as with drift", |cluster| cluster.validator(0).spec_hash = Some("old".to_owned()), false),
+        ("no spacing", |cluster| cluster.0.spacing = Spacing::NONE, false),
     ];
-    for (network, here, is_spaced) in [
+
+    for (network, local, spacing_applies) in [
         ("mainnet", "b", true),
         ("mainnet", "abc", true),
         (PRIVATE, "b", true),
         (PRIVATE, "abc", false),
     ] {
-        for (what, change, waits) in cases {
-            let mut cluster = stopped_while_waiting(network, here);
+        for (case, change, is_blocked) in cases {
+            let case = format!("{case}, running {local} on {network}");
+            let mut cluster = stopped_while_waiting(network, local);
+
             change(&mut cluster);
-            assert_holds(
-                what,
-                &cluster,
-                if waits && is_spaced { "until it votes again" } else { "" },
-            );
-            assert_eq!(cluster.holds_for(Cause::NotLinked), "");
+
+            let expected = (is_blocked && spacing_applies).then_some("until it votes again");
+            assert_hold(&case, &cluster, expected);
+            assert_eq!(cluster.hold(Cause::NotLinked), None, "{case}");
         }
     }
 }
 
 #[test]
-fn a_waiting_spec_is_on_record_from_before_the_stop_until_it_is_applied() {
+fn status_remembers_a_waiting_spec_change_until_it_is_applied() {
     let mut cluster = Cluster::new("mainnet", "abc", "abc");
     cluster.0.spacing = Spacing::default();
-    cluster.store();
-    let validator = cluster.validator(0);
-    (pod_mut(validator).voting_since, pod_mut(validator).silent_since) = (None, Some(at(600)));
-    validator.changed = Some(at(700));
-    assert_holds("a stop and a label without a leader", &cluster, "until it votes again");
+    cluster.store_statuses();
+
+    // While no operator runs, the validator stops voting and then gets a new label. That is no repair.
+    make_unready(&mut cluster);
+    pod_mut(cluster.validator(0)).silent_since = Some(at(600));
+    cluster.validator(0).changed = Some(at(700));
+    assert_hold("label edited after the stop", &cluster, Some("until it votes again"));
+
     workload_mut(cluster.validator(0)).spec_hash = Some("new".to_owned());
     assert_eq!(cluster.plan().organisations.statuses, BTreeMap::new());
 }
 
 #[test]
-fn a_held_validator_that_does_not_come_back_needs_a_person() {
-    for (passes, now, expected) in [
-        (Some(false), 719, "Reconciling"),
-        (Some(false), 720, "Stalled"),
-        (Some(true), 720, "Reconciling"),
-        (None, 1799, "Reconciling"),
-        (None, 1800, "Stalled"),
+fn blocked_change_becomes_stalled_when_validator_stays_down() {
+    for (case, is_pod_error_transient, now, expected) in [
+        ("lasting pod error for 119 s", Some(false), 719, "Reconciling"),
+        ("lasting pod error for 120 s", Some(false), 720, "Stalled"),
+        ("transient pod error for 120 s", Some(true), 720, "Reconciling"),
+        ("not voting for 1199 s", None, 1799, "Reconciling"),
+        ("not voting for 1200 s", None, 1800, "Stalled"),
     ] {
         let mut cluster = stopped_while_waiting("mainnet", "b");
         cluster.0.snapshot.now = at(now);
-        pod_mut(cluster.validator(0)).blocked = passes.map(|passes| Blocked {
+        pod_mut(cluster.validator(0)).blocked = is_pod_error_transient.map(|passes| Blocked {
             reason: PodBlocked::ImagePullBackOff,
             message: "no such image".to_owned(),
             passes,
         });
-        let progress = cluster.plan().reports.pop_first().unwrap().1.conditions.pop().unwrap();
-        assert_eq!(progress.condition().as_str(), expected, "{passes:?} at {now}");
-        assert!(progress.message.contains(labels::RESTART_ANYWAY), "{progress:?}");
+
+        let progress = progress_condition(&cluster);
+
+        assert_eq!(progress.condition().as_str(), expected, "{case}");
+        assert!(
+            progress.message.contains(labels::RESTART_ANYWAY),
+            "{case}: {progress:?}"
+        );
     }
 }
 
 #[test]
-fn a_person_can_give_the_change_to_a_validator_that_stopped_voting() {
+fn restart_anyway_gives_slot_to_validator_that_stopped_voting() {
     for has_pod in [true, false] {
         let mut cluster = stopped_while_waiting("mainnet", "b");
-        cluster.validator(0).pod.take_if(|_| !has_pod);
-        let slots = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap();
-        let reason = slots(&cluster).waiting.into_values().next().unwrap();
-        cluster.details().restart_anyway = Some(reason.split_once("restart-anyway=").unwrap().1.to_owned());
-        assert_eq!(slots(&cluster).write.unwrap().slots.len(), 1);
+        if !has_pod {
+            cluster.validator(0).pod = None;
+        }
+        let message = cluster.slot_plan().waiting.into_values().next().unwrap();
+        let (_, hash) = message.split_once("restart-anyway=").unwrap();
+
+        cluster.details().restart_anyway = Some(hash.to_owned());
+
+        assert_eq!(cluster.slot_plan().write.unwrap().slots.len(), 1, "has pod: {has_pod}");
     }
 }
 
 #[test]
-fn under_one_operator_a_template_waits_only_on_the_networks_of_sdf() {
-    let waits = format!("until {}, when stellar/c", at(1001));
-    for (network, ledgers, voting_since, expected) in [
-        ("mainnet", 128, 232, ""),
-        ("mainnet", 128, 233, waits.as_str()),
-        ("testnet", 10, 941, &waits),
-        ("mainnet", 0, 1001, ""),
-        ("mainnet", 128, 9999, ""),
-        (PRIVATE, 128, 999, ""),
+fn spacing_between_local_members_applies_only_on_public_networks() {
+    let wait = format!("until {}, when stellar/c", at(1001));
+
+    for (case, network, spacing, c_voting_since, expected) in [
+        ("spacing just over", "mainnet", 128, 232, None),
+        ("one second left", "mainnet", 128, 233, Some(wait.as_str())),
+        ("short spacing on testnet", "testnet", 10, 941, Some(wait.as_str())),
+        ("no spacing", "mainnet", 0, 1001, None),
+        ("timestamp far in the future", "mainnet", 128, 9999, None),
+        ("private network", PRIVATE, 128, 999, None),
     ] {
         let mut cluster = Cluster::new(network, "abc", "abc");
-        cluster.0.spacing = Spacing { ledgers };
-        pod_mut(cluster.validator(2)).voting_since = Some(at(voting_since));
-        assert_holds(network, &cluster, expected);
-        assert_eq!(cluster.plan().rollout.holds.is_empty(), expected.is_empty());
-        assert_eq!(cluster.holds_for(Cause::PeersChanged), "");
+        cluster.0.spacing = Spacing { ledgers: spacing };
+        pod_mut(cluster.validator(2)).voting_since = Some(at(c_voting_since));
+
+        assert_hold(case, &cluster, expected);
+        assert_eq!(cluster.plan().rollout.holds.is_empty(), expected.is_none(), "{case}");
+        assert_eq!(cluster.hold(Cause::PeersChanged), None, "{case}");
     }
 }
 
 #[test]
-fn validators_of_one_operator_need_no_report_and_no_window() {
-    let delete: Change = |it| {
-        it.store();
-        it.0.snapshot.validators.pop();
-        it.store();
+fn restart_needs_no_report_or_window_when_all_members_are_local() {
+    let delete_c: Change = |cluster| {
+        cluster.store_statuses();
+        cluster.0.snapshot.validators.pop();
+        cluster.store_statuses();
     };
-    let add_newcomer: Change = |it| {
-        it.affiliation().monitored_keys.as_mut().unwrap().remove("GC");
-        it.validator(2).pod = None;
+    let make_c_new: Change = |cluster| {
+        cluster.membership().monitored_keys.as_mut().unwrap().remove("GC");
+        cluster.validator(2).pod = None;
     };
-    let cases: [(&str, Change, &str, &str); 8] = [
-        ("all vote", |_| {}, "", ""),
-        ("outside of its window", |it| _ = it.reports(47, &[]), "", ""),
-        (
-            "an earlier release",
-            |it| it.affiliation().monitored_keys = None,
-            "",
-            "",
-        ),
-        ("one is down", |it| it.validator(2).pod = None, "stellar/c", "stellar/c"),
-        (
-            "a stale Ready",
-            |it| _ = it.reports(47, &[('c', Presence::Missing)]),
-            "stellar/c",
-            "stellar/c",
-        ),
-        (
-            "one is suspended",
-            |it| it.validator(2).suspended = true,
-            "stellar/c",
-            "",
-        ),
-        ("one is deleted", delete, "whether core-c", ""),
-        ("a newcomer is on its way", add_newcomer, "", ""),
+    let waits_for_c = Some("stellar/c");
+    #[rustfmt::skip]
+    let cases: [(&str, Change, Option<&str>, Option<&str>); 8] = [
+        ("all vote", |_| {}, None, None),
+        ("outside the window", |cluster| cluster.report(47, &[]), None, None),
+        ("pod from an earlier release", use_old_pod, None, None),
+        ("c has no pod", |cluster| cluster.validator(2).pod = None, waits_for_c, waits_for_c),
+        ("c is Ready, but reported missing", |cluster| cluster.report(47, C_IS_MISSING), waits_for_c, waits_for_c),
+        ("c is suspended", |cluster| cluster.validator(2).suspended = true, waits_for_c, None),
+        ("c is deleted", delete_c, Some("whether core-c"), None),
+        ("c is new and has not started", make_c_new, None, None),
     ];
-    for (what, change, on_mainnet, on_private) in cases {
+
+    for (case, change, on_mainnet, on_private) in cases {
         for (network, expected) in [("mainnet", on_mainnet), (PRIVATE, on_private)] {
             let mut cluster = Cluster::new(network, "abc", "abc");
+
             change(&mut cluster);
-            assert_holds(what, &cluster, expected);
+
+            assert_hold(&format!("{case} on {network}"), &cluster, expected);
         }
     }
 }
 
 #[test]
-fn a_stellar_node_of_another_namespace_counts_only_where_no_report_says_more() {
+fn pod_report_overrides_state_of_members_in_another_namespace() {
     let mut cluster = Cluster::new("mainnet", "abc", "abc");
     for index in [1, 2] {
-        let other = cluster.validator(index);
-        (other.id.namespace, other.list.namespace) = ("tenant".to_owned(), "tenant".to_owned());
+        cluster.validator(index).id.namespace = "tenant".to_owned();
+        cluster.validator(index).list.namespace = "tenant".to_owned();
     }
-    assert_holds("no report", &cluster, "");
-    assert_holds(
-        "a claim to vote",
-        cluster.reports(36, &[('b', Presence::Missing)]),
-        "core-b",
-    );
-    assert_holds("a claim to need no window", cluster.reports(40, &[]), "restart window");
+    assert_hold("no report", &cluster, None);
+
+    cluster.report(36, &[('b', Presence::Missing)]);
+    assert_hold("b is Ready, but reported missing", &cluster, Some("core-b"));
+
+    cluster.report(40, &[]);
+    assert_hold("all are Ready, outside the window", &cluster, Some("restart window"));
+
     cluster.validator(1).pod = None;
-    assert_holds("a claim to be down", cluster.reports(36, &[]), "");
+    cluster.report(36, &[]);
+    assert_hold("b has no pod, but is reported present", &cluster, None);
 }
 
 #[test]
-fn the_named_command_restarts_this_pod_for_this_change_alone() {
+fn restart_anyway_applies_to_only_one_pod_and_one_change() {
     let mut cluster = Cluster::new("mainnet", "b", "abc");
-    cluster.reports(7, &[('c', Presence::Missing)]);
-    let slots = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap();
-    let reason = slots(&cluster).waiting.into_values().next().unwrap();
+    cluster.report(7, C_IS_MISSING);
+    let message = cluster.slot_plan().waiting.into_values().next().unwrap();
     let command = "kubectl annotate stellarnode b --namespace stellar --overwrite stellar.org/restart-anyway=";
-    cluster.details().restart_anyway = Some(reason.split_once(command).unwrap().1.to_owned());
-    assert_eq!(slots(&cluster).write.unwrap().slots.len(), 1);
+    let (_, hash) = message.split_once(command).unwrap();
+
+    cluster.details().restart_anyway = Some(hash.to_owned());
+    assert_eq!(cluster.slot_plan().write.unwrap().slots.len(), 1);
+
     cluster.validator(0).spec_hash = Some("newer".to_owned());
-    assert_eq!(slots(&cluster).waiting.len(), 1);
+    assert_eq!(cluster.slot_plan().waiting.len(), 1, "another change");
+
     cluster.validator(0).spec_hash = Some("new".to_owned());
     pod_mut(cluster.validator(0)).uid = "in another cluster".to_owned();
-    assert_eq!(slots(&cluster).waiting.len(), 1);
+    assert_eq!(cluster.slot_plan().waiting.len(), 1, "another pod");
 }
 
 #[test]
-fn a_slot_that_outlasts_the_window_is_given_back() {
+fn unused_slot_is_given_back_when_window_closes() {
     let mut cluster = Cluster::new("mainnet", "b", "abc");
-    let given = cluster.reports(51, &[]).plan().slots.into_values().next().unwrap();
-    let slots = given.write.unwrap().slots;
-    cluster.with_slots(slots.clone());
-    let steps = |cluster: &Cluster| cluster.plan().slots.into_values().next().unwrap().steps;
-    assert_eq!(steps(&cluster), [Step::ApplyTemplate(slots[0].clone())]);
-    assert_eq!(steps(cluster.reports(52, &[])), [Step::GiveBack(slots[0].clone())]);
+    cluster.report(51, &[]);
+    let slots = cluster.slot_plan().write.unwrap().slots;
+    cluster.store_slots(slots.clone());
+    assert_eq!(cluster.slot_plan().steps, [Step::ApplyTemplate(slots[0].clone())]);
+
+    cluster.report(52, &[]);
+
+    assert_eq!(cluster.slot_plan().steps, [Step::GiveBack(slots[0].clone())]);
 }
 
 #[test]
-fn more_slots_take_no_two_of_one_organisation_down() {
+fn only_one_member_restarts_even_with_higher_max_unavailable() {
     let mut cluster = Cluster::new("mainnet", "abc", "abc");
     cluster.validator(1).spec_hash = Some("new".to_owned());
     let options = Options {
         max_unavailable: 3,
         ..Options::default()
     };
+
     let slots = make_plan(&cluster.0, &options).slots.into_values().next().unwrap();
+
     assert_eq!(slots.write.unwrap().slots.len(), 1);
     assert!(
         slots
@@ -499,90 +418,106 @@ fn more_slots_take_no_two_of_one_organisation_down() {
 }
 
 #[test]
-fn a_slot_ends_only_when_no_upload_is_pending() {
+fn slot_does_not_end_while_archive_uploads_are_pending() {
     let mut cluster = Cluster::new("mainnet", "a", "a");
     let holder = cluster.validator(0);
     workload_mut(holder).spec_hash = Some("new".to_owned());
-    (workload_mut(holder).update_revision, pod_mut(holder).revision) = (Some("2".to_owned()), Some("2".to_owned()));
+    workload_mut(holder).update_revision = Some("2".to_owned());
+    pod_mut(holder).revision = Some("2".to_owned());
     let slots = vec![slot(holder)];
-    cluster.with_slots(slots);
-    let mut ends = |uploads: Option<bool>, spec: &str| {
-        cluster.validator(0).spec_hash = Some(spec.to_owned());
-        let answer = uploads.map(|uploads| MaintenanceReport {
-            has_pending_uploads: uploads,
+    cluster.store_slots(slots);
+
+    for (case, has_pending_uploads, spec_hash, slot_ends) in [
+        ("uploads pending", Some(true), "new", false),
+        ("uploads finished", Some(false), "new", true),
+        ("no response", None, "new", true),
+        ("newer spec may fix the uploads", Some(true), "newer", true),
+    ] {
+        cluster.validator(0).spec_hash = Some(spec_hash.to_owned());
+        cluster.set_response(has_pending_uploads.map(|has_pending_uploads| MaintenanceReport {
+            has_pending_uploads,
             ..MaintenanceReport::default()
-        });
-        let slots = cluster.answers(answer).plan().slots.into_values().next().unwrap();
-        slots.write.is_some()
-    };
-    assert!(!ends(Some(true), "new"));
-    assert!(ends(Some(false), "new") && ends(None, "new"));
-    assert!(ends(Some(true), "with other credentials"));
+        }));
+
+        assert_eq!(cluster.slot_plan().write.is_some(), slot_ends, "{case}");
+    }
 }
 
-#[test]
-fn no_drain_evicts_a_validator_while_another_is_missing() {
-    let stopped: Change = |it| pod_mut(it.answers(Some(MaintenanceReport::default())).validator(0)).voting_since = None;
-    let new_leader: Change = |it| {
-        it.reports(1, &[('c', Presence::Missing)]).store();
-        it.details().polled.maintenance = MaintenancePoll::NotPolled;
-    };
-    let cases: [(&str, &str, Change, (u32, bool)); 10] = [
-        ("all take part", "a", |it| _ = it.reports(1, &[]), (1, false)),
-        (
-            "one is missing",
-            "a",
-            |it| _ = it.reports(1, &[('c', Presence::Missing)]),
-            (0, true),
-        ),
-        (
-            "and it looks unready",
-            "a",
-            |it| pod_mut(it.reports(1, &[('c', Presence::Missing)]).validator(0)).voting_since = None,
-            (0, true),
-        ),
-        (
-            "its sidecar is flooded",
-            "a",
-            |it| pod_mut(it.answers(None).validator(0)).voting_since = None,
-            (0, true),
-        ),
-        ("its stellar-core is stopped", "a", stopped, (1, false)),
-        ("a new leader", "a", new_leader, (0, true)),
-        (
-            "an earlier release",
-            "a",
-            |it| it.affiliation().monitored_keys = None,
-            (1, false),
-        ),
-        (
-            "the budget counts all three",
-            "abc",
-            |it| it.validator(2).pod = None,
-            (1, true),
-        ),
-        (
-            "it does not count a suspended one",
-            "abc",
-            |it| it.validator(2).suspended = true,
-            (0, true),
-        ),
-        (
-            "no organisation",
-            "ab",
-            |it| it.0.roster = Roster::default(),
-            (1, false),
-        ),
-    ];
-    for (what, here, change, expected) in cases {
-        let mut cluster = Cluster::new("mainnet", here, "abc");
-        change(&mut cluster);
-        assert_eq!(cluster.budget(), expected, "{what}");
+/// A planned PodDisruptionBudget. A strict budget also protects pods that are not Ready.
+#[derive(Debug, PartialEq)]
+enum Budget {
+    Normal { max_unavailable: u32 },
+    Strict { max_unavailable: u32 },
+}
+
+const OPEN: Budget = Budget::Normal { max_unavailable: 1 };
+const STRICT_OPEN: Budget = Budget::Strict { max_unavailable: 1 };
+const STRICT_CLOSED: Budget = Budget::Strict { max_unavailable: 0 };
+
+fn planned_budget(cluster: &mut Cluster) -> Budget {
+    // Without a spec change, no restart slot closes the budget.
+    cluster.validator(0).spec_hash = Some("old".to_owned());
+    let plan = cluster.plan();
+    let list = list_id("stellar");
+
+    let written = plan.budgets.iter().find_map(|step| match step {
+        BudgetStep::Write {
+            id, max_unavailable, ..
+        } if *id == list => Some(*max_unavailable),
+        _ => None,
+    });
+    let max_unavailable = written.expect("a write of the budget");
+    if plan.strict_budgets.contains(&list) {
+        Budget::Strict { max_unavailable }
+    } else {
+        Budget::Normal { max_unavailable }
     }
 }
 
 #[test]
-fn a_strict_budget_is_written_once_and_taken_back() {
+fn budget_blocks_eviction_while_another_member_is_missing() {
+    let unready_and_c_missing: Change = |cluster| {
+        cluster.report(1, C_IS_MISSING);
+        make_unready(cluster);
+    };
+    let unready_and_no_response: Change = |cluster| {
+        cluster.set_response(None);
+        make_unready(cluster);
+    };
+    let core_stopped: Change = |cluster| {
+        cluster.set_response(Some(MaintenanceReport::default()));
+        make_unready(cluster);
+    };
+    let new_leader: Change = |cluster| {
+        cluster.report(1, C_IS_MISSING);
+        cluster.store_statuses();
+        cluster.details().polled.maintenance = MaintenancePoll::NotPolled;
+    };
+    #[rustfmt::skip]
+    let cases: [(&str, &str, Change, Budget); 10] = [
+        ("all are present", "a", |cluster| cluster.report(1, &[]), OPEN),
+        ("c is missing", "a", |cluster| cluster.report(1, C_IS_MISSING), STRICT_CLOSED),
+        ("c is missing and the pod is not Ready", "a", unready_and_c_missing, STRICT_CLOSED),
+        ("sidecar is overloaded", "a", unready_and_no_response, STRICT_CLOSED),
+        ("stellar-core is stopped", "a", core_stopped, OPEN),
+        ("c was missing before the leader changed", "a", new_leader, STRICT_CLOSED),
+        ("pod from an earlier release", "a", use_old_pod, OPEN),
+        ("c has no pod, which the budget counts", "abc", |cluster| cluster.validator(2).pod = None, STRICT_OPEN),
+        ("c is suspended, so not counted", "abc", |cluster| cluster.validator(2).suspended = true, STRICT_CLOSED),
+        ("no organisation", "ab", |cluster| cluster.0.roster = Roster::default(), OPEN),
+    ];
+
+    for (case, local, change, expected) in cases {
+        let mut cluster = Cluster::new("mainnet", local, "abc");
+
+        change(&mut cluster);
+
+        assert_eq!(planned_budget(&mut cluster), expected, "{case}");
+    }
+}
+
+#[test]
+fn closed_budget_is_not_rewritten_until_missing_member_returns() {
     let mut cluster = Cluster::new("mainnet", "a", "abc");
     let stored = PublishedBudget {
         uid: "budget".to_owned(),
@@ -591,48 +526,48 @@ fn a_strict_budget_is_written_once_and_taken_back() {
     };
     cluster.0.snapshot.budgets.insert(list_id("stellar"), stored);
     cluster.0.strict_budgets.insert(list_id("stellar"), 0);
-    assert_eq!(cluster.reports(1, &[('c', Presence::Missing)]).plan().budgets, []);
-    assert_eq!(cluster.reports(1, &[]).budget(), (1, false));
+
+    cluster.report(1, C_IS_MISSING);
+    assert_eq!(cluster.plan().budgets, []);
+
+    cluster.report(1, &[]);
+    assert_eq!(planned_budget(&mut cluster), OPEN);
 }
 
 #[test]
-fn the_name_of_a_colleague_stays_short_text() {
+fn hold_message_truncates_and_escapes_member_name() {
     let mut cluster = Cluster::new("mainnet", "a", "ab");
-    Arc::make_mut(&mut cluster.affiliation().desired_members).insert(key('b'), "\u{1b}[2J\n".repeat(999));
-    let reason = cluster.reports(0, &[('b', Presence::Missing)]).holds();
-    assert!(reason.len() < 400 && !reason.contains(char::is_control), "{reason}");
+    Arc::make_mut(&mut cluster.membership().desired_members).insert(public_key('b'), "\u{1b}[2J\n".repeat(999));
+    cluster.report(0, &[('b', Presence::Missing)]);
+
+    let message = cluster.hold(Cause::SpecChanged).unwrap();
+
+    assert!(message.len() < 400 && !message.contains(char::is_control), "{message}");
 }
 
 #[test]
-fn only_a_hold_that_cannot_pass_stalls_and_none_offers_the_override_unheard() {
-    let cases: [(Change, &str, bool); 5] = [
-        (
-            |it| it.reports(48, &[]).affiliation().desired_members = Arc::default(),
-            "Stalled",
-            true,
-        ),
-        (|it| it.affiliation().monitored_keys = None, "Stalled", true),
-        (
-            |it| _ = it.reports(48, &[('c', Presence::Missing)]),
-            "Reconciling",
-            true,
-        ),
-        (
-            |it| it.affiliation().desired_members = Arc::default(),
-            "Reconciling",
-            false,
-        ),
-        (|_| {}, "Reconciling", false),
+fn only_permanent_hold_is_stalled_and_override_waits_for_first_poll() {
+    let members_removed: Change = |cluster| {
+        cluster.report(48, &[]);
+        remove_members_from_spec(cluster);
+    };
+    #[rustfmt::skip]
+    let cases: [(&str, Change, &str, bool); 5] = [
+        ("new spec drops the members", members_removed, "Stalled", true),
+        ("pod from an earlier release", use_old_pod, "Stalled", true),
+        ("member is missing", |cluster| cluster.report(48, C_IS_MISSING), "Reconciling", true),
+        ("new spec drops the members, pod not polled yet", remove_members_from_spec, "Reconciling", false),
+        ("pod not polled yet", |_| {}, "Reconciling", false),
     ];
-    for (change, expected, offers) in cases {
+
+    for (case, change, expected, offers_override) in cases {
         let mut cluster = Cluster::new("mainnet", "b", "abc");
         change(&mut cluster);
-        let progress = cluster.plan().reports.pop_first().unwrap().1.conditions.pop().unwrap();
-        assert_eq!(progress.condition().as_str(), expected, "{progress:?}");
-        assert_eq!(
-            progress.message.contains(labels::RESTART_ANYWAY),
-            offers,
-            "{progress:?}"
-        );
+
+        let progress = progress_condition(&cluster);
+
+        assert_eq!(progress.condition().as_str(), expected, "{case}: {progress:?}");
+        let has_override = progress.message.contains(labels::RESTART_ANYWAY);
+        assert_eq!(has_override, offers_override, "{case}: {progress:?}");
     }
 }

@@ -64,41 +64,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spaced_windows_are_plain_ones_and_lie_that_far_apart() {
+    fn spacing_keeps_windows_apart_without_changing_their_owners() {
         for members in 1..=16 {
             for ledgers in 0..=150 {
-                let mut round = Vec::new();
+                let mut starts = Vec::new();
                 for rank in 0..members {
                     let window = next(1_000, rank, members, Spacing { ledgers });
-                    let first = u32::try_from(*window.start()).unwrap();
-                    assert_eq!(window, next(first, rank, members, Spacing::NONE));
-                    round.push(first);
+                    let start = u32::try_from(*window.start()).unwrap();
+                    assert_eq!(window, next(start, rank, members, Spacing::NONE));
+                    starts.push(start);
                 }
-                round.sort_unstable();
+
+                starts.sort_unstable();
                 assert!(
-                    round.is_sorted_by(|one, next| one + OPEN_LEDGERS + u32::from(ledgers) <= *next),
-                    "{round:?}"
+                    starts.is_sorted_by(|start, next| start + OPEN_LEDGERS + u32::from(ledgers) <= *next),
+                    "{members} members, spacing {ledgers}: {starts:?}"
                 );
             }
         }
     }
 
     #[test]
-    fn windows_go_round_by_rank() {
-        for (ledger, rank, members, expected) in [
-            (36, 0, 3, 36..=39),
-            (39, 0, 3, 36..=39),
-            (40, 0, 3, 72..=75),
-            (40, 1, 3, 48..=51),
-            (71, 2, 3, 96..=99),
-            (4, 0, 1, 12..=15),
-            (u32::MAX, 0, 2, 4_294_967_304..=4_294_967_307),
+    fn windows_are_assigned_round_robin_by_rank() {
+        for (case, ledger, rank, members, expected) in [
+            ("first open ledger", 36, 0, 3, 36..=39),
+            ("last open ledger", 39, 0, 3, 36..=39),
+            ("just closed", 40, 0, 3, 72..=75),
+            ("second member", 40, 1, 3, 48..=51),
+            ("third member", 71, 2, 3, 96..=99),
+            ("single member", 4, 0, 1, 12..=15),
+            ("max ledger", u32::MAX, 0, 2, 4_294_967_304..=4_294_967_307),
         ] {
-            assert_eq!(
-                next(ledger, rank, members, Spacing::NONE),
-                expected,
-                "{ledger} {rank}/{members}"
-            );
+            assert_eq!(next(ledger, rank, members, Spacing::NONE), expected, "{case}");
         }
     }
 }
