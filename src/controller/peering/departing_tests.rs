@@ -1,4 +1,6 @@
-//! Tests: a suspended validator that a generated quorum set cannot spare leaves the set first, and stops last.
+//! Tests that a suspended validator keeps running until its generated quorum set can spare it.
+//!
+//! Each letter in a string such as `"abc"` is a validator.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use proptest::prelude::*;
@@ -14,31 +16,32 @@ use crate::controller::status::peers::PeersReport;
 use crate::crd::QuorumStatus;
 use crate::util::exhaustive::case_count;
 
+/// Returns `true` if the report lets a suspended validator stop.
 fn is_released(report: &PeersReport) -> bool {
     let mut conditions = report.conditions.iter();
-    conditions.any(|one| one.condition() == ConditionType::Joined && !one.status)
+    conditions.any(|finding| finding.condition() == ConditionType::Joined && !finding.status)
 }
 
-/// The suspended validators that keep running.
-fn kept_running(all: Vec<Validator>) -> String {
-    let snapshot = snapshot(all);
+/// Returns the names of the suspended validators that keep running.
+fn kept_running(validators: Vec<Validator>) -> String {
+    let snapshot = snapshot(validators);
     let reports = plan(&snapshot, &Volumes::Ignored).reports;
-    let suspended = snapshot.validators.iter().filter(|one| one.suspended);
-    let kept = suspended.filter(|one| !is_released(&reports[&one.id]));
-    kept.map(|one| one.id.name.clone()).collect()
+    let suspended = snapshot.validators.iter().filter(|validator| validator.suspended);
+    let kept = suspended.filter(|validator| !is_released(&reports[&validator.id]));
+    kept.map(|validator| validator.id.name.clone()).collect()
 }
 
-fn suspended(names: &str, suspended: &str) -> Vec<Validator> {
-    let mut all = network(names);
-    for validator in &mut all {
+fn network_with_suspended(names: &str, suspended: &str) -> Vec<Validator> {
+    let mut validators = network(names);
+    for validator in &mut validators {
         validator.suspended = suspended.contains(&validator.id.name);
     }
-    all
+    validators
 }
 
 #[test]
-fn only_a_validator_that_the_set_cannot_spare_keeps_running() {
-    for (names, leaving, kept) in [
+fn suspended_validator_keeps_running_only_if_quorum_set_needs_it() {
+    for (names, suspended, expected) in [
         ("abcd", "d", ""),
         ("abcdefg", "g", ""),
         ("abcde", "e", "e"),
@@ -47,34 +50,44 @@ fn only_a_validator_that_the_set_cannot_spare_keeps_running() {
         ("abcd", "cd", "cd"),
         ("abcd", "abcd", ""),
     ] {
-        assert_eq!(kept_running(suspended(names, leaving)), kept, "{leaving} of {names}");
+        let validators = network_with_suspended(names, suspended);
+
+        assert_eq!(kept_running(validators), expected, "suspending {suspended} of {names}");
     }
-    let mut one_is_down = suspended("abcd", "d");
-    stop_voting(&mut one_is_down[0]);
-    assert_eq!(kept_running(one_is_down), "d");
 }
 
 #[test]
-fn a_validator_that_helps_nobody_stops_at_once() {
+fn suspended_validator_of_four_keeps_running_while_another_is_down() {
+    let mut validators = network_with_suspended("abcd", "d");
+    stop_voting(&mut validators[0]);
+
+    assert_eq!(kept_running(validators), "d");
+}
+
+#[test]
+fn suspended_validator_stops_at_once_when_running_would_not_help() {
     type Change = fn(&mut Vec<Validator>);
     let changes: [(&str, Change); 5] = [
-        ("the network is halted", |all| all.iter_mut().for_each(stop_voting)),
-        ("a person scaled it to 0", |all| workload_mut(&mut all[2]).replicas = 0),
-        ("it is being deleted", |all| all[2].deleting = true),
-        ("its set is written by hand", |all| all[2].made_quorum = None),
-        ("its pod cannot run", |all| {
-            pod_mut(&mut all[2]).blocked = Some(Blocked {
+        ("network is halted", |nodes| nodes.iter_mut().for_each(stop_voting)),
+        ("scaled to 0 manually", |nodes| workload_mut(&mut nodes[2]).replicas = 0),
+        ("being deleted", |nodes| nodes[2].deleting = true),
+        ("written quorum set", |nodes| nodes[2].made_quorum = None),
+        ("pod cannot start", |nodes| {
+            pod_mut(&mut nodes[2]).blocked = Some(Blocked {
                 reason: PodBlocked::ImagePullBackOff,
                 message: String::new(),
                 passes: false,
             });
         }),
     ];
-    for (what, change) in changes {
-        let mut all = suspended("abc", "c");
-        change(&mut all);
-        assert_eq!(kept_running(all), "", "{what}");
+
+    for (case, change) in changes {
+        let mut validators = network_with_suspended("abc", "c");
+        change(&mut validators);
+
+        assert_eq!(kept_running(validators), "", "{case}");
     }
+
     let mut never_in_the_set = network("abc");
     never_in_the_set.push(validator('d', Some("abc")));
     never_in_the_set[3].suspended = true;
@@ -83,83 +96,94 @@ fn a_validator_that_helps_nobody_stops_at_once() {
 }
 
 #[test]
-fn a_leaver_outlasts_the_halt_of_each_restart_and_is_not_restarted() {
-    let mut all = suspended("abc", "c");
-    for stays in &mut all[..2] {
-        stays.made_quorum.as_mut().unwrap().present = Some(QuorumStatus {
+fn departing_validator_keeps_running_unchanged_while_others_restart() {
+    // `a` and `b` are restarting to load a set without `c`, which halts the network briefly.
+    let mut validators = network_with_suspended("abc", "c");
+    for staying in &mut validators[..2] {
+        staying.made_quorum.as_mut().unwrap().present = Some(QuorumStatus {
             since: Time(at(5)),
             ..set("ab")
         });
     }
-    all.iter_mut().for_each(stop_voting);
-    all[2].spec_hash = Some("changed".to_owned());
-    let report = plan(&snapshot(all.clone()), &Volumes::Ignored)
-        .reports
-        .remove(&all[2].id)
-        .unwrap();
+    validators.iter_mut().for_each(stop_voting);
+    validators[2].spec_hash = Some("changed".to_owned());
+
+    let mut reports = plan(&snapshot(validators.clone()), &Volumes::Ignored).reports;
+
+    let report = reports.remove(&validators[2].id).unwrap();
     assert!(!is_released(&report));
-    assert_eq!(
-        (report.peers.quorum, report.peers.pending_restart),
-        (Some(set("abc")), None)
-    );
-    assert!(
-        report
-            .peers
-            .quorum_held
-            .unwrap()
-            .ends_with("kubectl scale statefulset c --namespace stellar --replicas=0")
-    );
+    assert_eq!(report.peers.quorum, Some(set("abc")));
+    assert_eq!(report.peers.pending_restart, None);
+    let message = report.peers.quorum_held.unwrap();
+    assert!(message.ends_with("kubectl scale statefulset c --namespace stellar --replicas=0"));
 }
 
-/// Validators, each with the set that its pod runs with.
-struct World(Vec<(Validator, QuorumStatus)>);
+struct SimulatedNode {
+    validator: Validator,
+    /// The quorum set that the pod runs with.
+    loaded_set: QuorumStatus,
+}
 
-impl World {
-    /// Lets exactly the largest quorum vote: each of its members finds its own set satisfied in it.
+struct SimulatedNetwork {
+    nodes: Vec<SimulatedNode>,
+}
+
+impl SimulatedNetwork {
+    fn new(names: &str) -> Self {
+        let nodes = network(names).into_iter().map(|validator| SimulatedNode {
+            validator,
+            loaded_set: set(names),
+        });
+        Self { nodes: nodes.collect() }
+    }
+
+    fn running(&mut self) -> impl Iterator<Item = &mut SimulatedNode> {
+        self.nodes.iter_mut().filter(|node| node.validator.pod.is_some())
+    }
+
+    /// Makes the largest quorum vote, and nobody else. Returns `false` if there is no quorum.
     fn vote(&mut self) -> bool {
-        let running = self.0.iter().filter(|(one, _)| one.pod.is_some());
-        let mut quorum: Vec<(String, QuorumStatus)> =
-            running.map(|(one, set)| (one.id.name.clone(), set.clone())).collect();
-        for _ in 0..self.0.len() {
+        let mut quorum: Vec<(String, QuorumStatus)> = self
+            .running()
+            .map(|node| (node.validator.id.name.clone(), node.loaded_set.clone()))
+            .collect();
+        // Each pass removes the validators whose sets the remaining validators do not satisfy.
+        for _ in 0..self.nodes.len() {
             let names: Vec<String> = quorum.iter().map(|(name, _)| name.clone()).collect();
             quorum.retain(|(_, set)| set.validators.iter().filter(|key| names.contains(key)).count() >= threshold(set));
         }
-        for (one, runs_with) in self.0.iter_mut().filter(|(one, _)| one.pod.is_some()) {
-            let votes = quorum.iter().any(|(name, _)| *name == one.id.name);
-            pod_mut(one).voting_since = votes.then(|| at(10));
-            pod_mut(one).has_older_quorum_set = recorded_set(one) != Some(runs_with);
+
+        for SimulatedNode { validator, loaded_set } in self.running() {
+            let votes = quorum.iter().any(|(name, _)| *name == validator.id.name);
+            pod_mut(validator).voting_since = votes.then(|| at(10));
+            pod_mut(validator).has_older_quorum_set = recorded_set(validator) != Some(loaded_set);
         }
         !quorum.is_empty()
     }
 
-    /// Writes the statuses of one decision, and stops the validators that it releases.
-    fn decide(&mut self, second: i64) {
-        let mut snapshot = snapshot(self.0.iter().map(|(one, _)| one.clone()).collect());
+    /// Runs one cycle of the operator: stores the planned sets, and stops the validators that the plan releases.
+    fn run_cycle(&mut self, second: i64) {
+        let mut snapshot = snapshot(self.nodes.iter().map(|node| node.validator.clone()).collect());
         snapshot.now = at(second);
         let reports = plan(&snapshot, &Volumes::Ignored).reports;
-        for (one, _) in &mut self.0 {
-            let report = &reports[&one.id];
-            one.made_quorum
-                .as_mut()
-                .unwrap()
-                .present
-                .clone_from(&report.peers.quorum);
-            if one.suspended && is_released(report) {
-                stop(one);
+
+        for SimulatedNode { validator, .. } in &mut self.nodes {
+            let report = &reports[&validator.id];
+            let generated = validator.made_quorum.as_mut().unwrap();
+            generated.present.clone_from(&report.peers.quorum);
+            if validator.suspended && is_released(report) {
+                stop(validator);
             }
         }
     }
 
-    /// Restarts one validator that runs with an older set.
-    fn restart(&mut self, choice: usize) {
-        let older = self
-            .0
-            .iter_mut()
-            .filter(|(one, set)| one.pod.is_some() && recorded_set(one) != Some(set));
-        let mut older: Vec<_> = older.collect();
-        let place = choice.checked_rem(older.len()).unwrap_or_default();
-        if let Some((one, runs_with)) = older.get_mut(place) {
-            *runs_with = recorded_set(one).unwrap().clone();
+    /// Restarts one of the validators that run with an older set, selected by `choice`.
+    fn restart_one(&mut self, choice: usize) {
+        let mut outdated: Vec<_> = self.running().collect();
+        outdated.retain(|node| recorded_set(&node.validator) != Some(&node.loaded_set));
+        let index = choice.checked_rem(outdated.len()).unwrap_or_default();
+        if let Some(node) = outdated.get_mut(index) {
+            node.loaded_set = recorded_set(&node.validator).unwrap().clone();
         }
     }
 }
@@ -167,29 +191,31 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig { cases: case_count(25, 200), failure_persistence: None, rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
-    /// Between restarts there is always a quorum, and the set ends as that of those who stay. Validator `a` stays.
+    /// Every validator except `a` may be suspended in a random round.
     #[test]
     fn suspensions_in_any_order_never_halt_the_network(
         size in 2_usize..=8,
-        suspended_at in prop::collection::vec(prop::option::of(0_i64..12), 7),
+        suspension_rounds in prop::collection::vec(prop::option::of(0_i64..12), 7),
         choice in any::<usize>(),
     ) {
-        let names = &"abcdefgh"[..size];
-        let mut world = World(network(names).into_iter().map(|one| (one, set(names))).collect());
+        let mut network = SimulatedNetwork::new(&"abcdefgh"[..size]);
+
         for round in 0..50 {
-            for ((one, _), time) in world.0.iter_mut().skip(1).zip(&suspended_at) {
-                one.suspended |= *time == Some(round);
+            for (node, suspension_round) in network.nodes.iter_mut().skip(1).zip(&suspension_rounds) {
+                node.validator.suspended |= *suspension_round == Some(round);
             }
-            world.decide(1000 + round);
-            prop_assert!(world.vote(), "after decision {}", round);
-            world.restart(choice);
-            prop_assert!(world.vote(), "after restart {}", round);
+            network.run_cycle(1000 + round);
+            prop_assert!(network.vote(), "no quorum after cycle {}", round);
+            network.restart_one(choice);
+            prop_assert!(network.vote(), "no quorum after restart {}", round);
         }
-        let staying = world.0.iter().filter(|(one, _)| !one.suspended);
-        let staying: Vec<String> = staying.map(|(one, _)| one.id.name.clone()).collect();
-        for (one, runs_with) in &world.0 {
-            prop_assert_eq!(one.pod.is_some(), !one.suspended);
-            prop_assert!(one.suspended || runs_with.validators == staying, "{:?}", runs_with);
+
+        // In the end, only the active validators run, with a set of exactly those validators.
+        let active = network.nodes.iter().filter(|node| !node.validator.suspended);
+        let active: Vec<String> = active.map(|node| node.validator.id.name.clone()).collect();
+        for SimulatedNode { validator, loaded_set } in &network.nodes {
+            prop_assert_eq!(validator.pod.is_some(), !validator.suspended);
+            prop_assert!(validator.suspended || loaded_set.validators == active, "{:?}", loaded_set);
         }
     }
 }

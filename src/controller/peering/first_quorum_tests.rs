@@ -1,4 +1,6 @@
-//! Tests: the quorum set of a group whose StellarNodes have none.
+//! Tests how a group gets its first generated quorum set, when no StellarNode's status has one yet.
+//!
+//! Each letter in a string such as `"abc"` is a validator and its public key.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +14,8 @@ use crate::controller::samples::{at, member, snapshot, workload_mut};
 use crate::crd::Network;
 use crate::labels;
 
-/// Volumes that are older than any StellarNode, on which their validators voted with the set of `keys`.
-fn kept(names: &str, keys: Option<&str>) -> Vec<Volume> {
+/// Returns volumes that are older than any StellarNode. If `keys` is given, they record that quorum set.
+fn retained_volumes(names: &str, keys: Option<&str>) -> Vec<Volume> {
     let volume = |name: char| Volume {
         node: name.to_string(),
         uid: name.to_string(),
@@ -31,117 +33,147 @@ fn kept(names: &str, keys: Option<&str>) -> Vec<Volume> {
     names.chars().map(volume).collect()
 }
 
-/// Volumes that Kubernetes made for the present StellarNodes.
-fn empty(names: &str) -> Vec<Volume> {
-    let made = |volume| Volume {
+/// Returns the volumes that Kubernetes created for the current StellarNodes.
+fn empty_volumes(names: &str) -> Vec<Volume> {
+    let recent = |volume| Volume {
         created: at(0),
         ..volume
     };
-    kept(names, None).into_iter().map(made).collect()
+    retained_volumes(names, None).into_iter().map(recent).collect()
 }
 
-/// The first set, or why there is none.
-fn first(validators: Vec<Validator>, volumes: Vec<Volume>) -> String {
+const DELAYED: &str = "the first quorum set is delayed briefly, in case more validators are created";
+
+/// Returns the keys of the first quorum set, or the message that explains why there is none.
+fn first_set(validators: Vec<Validator>, volumes: Vec<Volume>) -> String {
     let volumes = Volumes::Read(BTreeMap::from([("stellar".to_owned(), volumes)]));
-    let (set, held) = outcome(&snapshot(validators), &volumes);
-    set + &held
+    let outcome = outcome(&snapshot(validators), &volumes);
+    outcome.set + &outcome.hold
 }
 
 #[test]
-fn the_first_set_waits_for_all_keys() {
-    let with = |change: &dyn Fn(&mut Validator)| {
-        let mut all = new_validators("abcd");
-        change(&mut all[3]);
-        first(all, empty("abcd"))
+fn first_set_waits_until_all_active_validators_have_distinct_keys() {
+    type Change = fn(&mut Validator);
+    let suspend_without_key: Change = |d| {
+        d.public_key = None;
+        d.suspended = true;
     };
-    assert_eq!(with(&|_| {}), "abcd");
-    assert_eq!(
-        with(&|one| one.public_key = None),
-        "the public key of stellar/d is not known yet"
-    );
-    assert_eq!(with(&|one| (one.public_key, one.suspended) = (None, true)), "abc");
-    let twice = with(&|one| one.public_key = Some("a".to_owned()));
-    assert_eq!(twice, "stellar/a and stellar/d have the same seed");
-    assert_eq!(
-        with(&|one| one.created = at(995)),
-        "the first quorum set is delayed briefly, in case more validators are created"
-    );
+    #[rustfmt::skip]
+    let cases: [(&str, Change, &str); 5] = [
+        ("all keys are known", |_| {}, "abcd"),
+        ("unknown key", |d| d.public_key = None, "the public key of stellar/d is not known yet"),
+        ("unknown key of a suspended validator", suspend_without_key, "abc"),
+        ("duplicate key", |d| d.public_key = Some("a".to_owned()), "stellar/a and stellar/d have the same seed"),
+        ("created 5 s ago", |d| d.created = at(995), DELAYED),
+    ];
+
+    for (case, change_d, expected) in cases {
+        let mut validators = new_validators("abcd");
+        change_d(&mut validators[3]);
+
+        assert_eq!(first_set(validators, empty_volumes("abcd")), expected, "{case}");
+    }
 }
 
 #[test]
-fn the_first_set_of_a_network_that_runs_has_its_validators_alone() {
-    let mut all = [vec![validator('a', None)], new_validators("bcd")].concat();
-    let volumes = || [kept("a", None), empty("bcd")].concat();
-    assert_eq!(
-        first(all.clone(), volumes()),
-        "a",
-        "the others would make a network of their own"
-    );
-    all[0].created = at(995);
-    assert_eq!(
-        first(all, volumes()),
-        "the first quorum set is delayed briefly, in case more validators are created"
-    );
+fn first_set_of_running_network_excludes_new_validators() {
+    let mut validators = [vec![validator('a', None)], new_validators("bcd")].concat();
+    let volumes = || [retained_volumes("a", None), empty_volumes("bcd")].concat();
+
+    // In a set of all four, `b`, `c` and `d` could start a separate network.
+    assert_eq!(first_set(validators.clone(), volumes()), "a");
+
+    validators[0].created = at(995);
+    assert_eq!(first_set(validators, volumes()), DELAYED);
 }
 
 #[test]
-fn a_member_by_its_name_alone_has_not_run() {
+fn member_that_never_voted_does_not_count_as_running_network() {
     // With `--address-mode dns` a validator joins when its StatefulSet exists.
-    let mut all = new_validators("abcd");
+    let mut validators = new_validators("abcd");
     let mut record = workload_mut(&mut member("a", "10.0.0.1")).member.take().unwrap();
     record.never_voted = true;
-    workload_mut(&mut all[0]).member = Some(record);
-    assert_eq!(first(all, empty("abcd")), "abcd");
+    workload_mut(&mut validators[0]).member = Some(record);
+
+    assert_eq!(first_set(validators, empty_volumes("abcd")), "abcd");
 }
 
 #[test]
-fn the_volumes_are_read_first_and_only_then() {
-    let waiting = snapshot(new_validators("ab"));
-    let (set, held) = outcome(&waiting, &Volumes::Read(BTreeMap::new()));
-    assert_eq!(set + &held, "waiting for the operator to read the namespace's PVCs");
-    assert_eq!(pvc_namespaces(&waiting), ["stellar"].into());
-    assert!(pvc_namespaces(&snapshot(network("ab"))).is_empty());
+fn pvcs_must_be_read_before_first_set_but_not_afterwards() {
+    let without_set = snapshot(new_validators("ab"));
+    let with_set = snapshot(network("ab"));
+
+    let outcome = outcome(&without_set, &Volumes::Read(BTreeMap::new()));
+
+    assert_eq!(outcome.set, "");
+    assert_eq!(outcome.hold, "waiting for the operator to read the namespace's PVCs");
+    assert_eq!(pvc_namespaces(&without_set), ["stellar"].into());
+    assert!(pvc_namespaces(&with_set).is_empty());
 }
 
 #[test]
-fn the_newest_set_on_the_volumes_goes_on_whoever_comes_first() {
-    assert_eq!(first(new_validators("a"), kept("abcd", Some("abcd"))), "abcd");
-    let mut volumes = [kept("a", Some("a")), kept("bcd", Some("abcd"))].concat();
-    volumes[2].record.as_mut().unwrap().quorum.as_mut().unwrap().since = Time(at(5));
-    assert_eq!(first(new_validators("a"), volumes), "abcd");
-    let one_lost = [kept("abc", Some("abcd")), empty("d")].concat();
-    assert_eq!(first(new_validators("abcd"), one_lost), "abcd");
+fn first_set_is_the_newest_set_recorded_on_the_volumes() {
+    let same_set = retained_volumes("abcd", Some("abcd"));
+    let mut newest_on_c = [retained_volumes("a", Some("a")), retained_volumes("bcd", Some("abcd"))].concat();
+    newest_on_c[2].record.as_mut().unwrap().quorum.as_mut().unwrap().since = Time(at(5));
+    let d_lost = [retained_volumes("abc", Some("abcd")), empty_volumes("d")].concat();
+
+    for (case, names, volumes) in [
+        ("only a is recreated", "a", same_set),
+        ("the volume of a has an older set", "a", newest_on_c),
+        ("the volume of d is lost", "abcd", d_lost),
+    ] {
+        assert_eq!(first_set(new_validators(names), volumes), "abcd", "{case}");
+    }
 }
 
 #[test]
-fn no_first_set_leaves_out_a_volume_or_a_pod_of_unknown_origin() {
-    let mut alone = new_validators("a");
-    let held = first(alone.clone(), kept("abcd", None));
-    assert!(held.starts_with("the claim data-b-0 may hold a ledger"), "{held}");
-    approve(&mut alone[0], &held);
-    assert_eq!(first(alone, kept("abcd", None)), "a");
-    assert_eq!(first(new_validators("abcd"), kept("abcd", None)), "abcd");
+fn first_set_needs_approval_to_leave_out_an_old_volume() {
+    let volumes = || retained_volumes("abcd", None);
+    assert_eq!(first_set(new_validators("abcd"), volumes()), "abcd");
 
-    let mut orphans = snapshot(vec![validator('a', None)]);
-    orphans.keys_without_node.insert(("stellar".to_owned(), "b".to_owned()));
-    let (set, held) = outcome(&orphans, &Volumes::Ignored);
-    assert!(
-        set.is_empty() && held.starts_with("the validator b runs without a StellarNode"),
-        "{set} {held}"
-    );
+    let mut only_a = new_validators("a");
+    let message = first_set(only_a.clone(), volumes());
+    assert!(message.starts_with("the claim data-b-0 may hold a ledger"), "{message}");
+
+    approve(&mut only_a[0], &message);
+    assert_eq!(first_set(only_a, volumes()), "a");
 }
 
 #[test]
-fn volumes_of_other_groups_and_programs_hold_nothing() {
+fn first_set_waits_while_a_pod_runs_without_stellar_node() {
+    let mut snapshot = snapshot(vec![validator('a', None)]);
+    snapshot
+        .keys_without_node
+        .insert(("stellar".to_owned(), "b".to_owned()));
+
+    let outcome = outcome(&snapshot, &Volumes::Ignored);
+
+    assert_eq!(outcome.set, "");
+    let expected = "the validator b runs without a StellarNode";
+    assert!(outcome.hold.starts_with(expected), "{}", outcome.hold);
+}
+
+#[test]
+fn first_set_ignores_volumes_of_other_groups_and_programs() {
     type Change = fn(&mut Volume);
-    let changes: [Change; 3] = [
-        |volume| volume.record.as_mut().unwrap().network = "another".to_owned(),
-        |volume| volume.record.as_mut().unwrap().list = "another".to_owned(),
-        |volume| (volume.record, volume.is_labelled) = (None, false),
+    let cases: [(&str, Change); 3] = [
+        ("another network", |volume| {
+            volume.record.as_mut().unwrap().network = "another".to_owned();
+        }),
+        ("another peer list", |volume| {
+            volume.record.as_mut().unwrap().list = "another".to_owned();
+        }),
+        ("another program", |volume| {
+            volume.record = None;
+            volume.is_labelled = false;
+        }),
     ];
-    for change in changes {
-        let mut volumes = kept("xy", Some("xy"));
+
+    for (case, change) in cases {
+        let mut volumes = retained_volumes("xy", Some("xy"));
         volumes.iter_mut().for_each(change);
-        assert_eq!(first(new_validators("ab"), volumes), "ab");
+
+        assert_eq!(first_set(new_validators("ab"), volumes), "ab", "{case}");
     }
 }

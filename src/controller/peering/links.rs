@@ -179,7 +179,7 @@ mod tests {
     use crate::controller::samples::{at, member, pod_mut, published_list, snapshot, with_list};
     use crate::peers::PeerList;
 
-    const SIX: [(&str, &str); 6] = [
+    const MEMBERS: [(&str, &str); 6] = [
         ("a", "10.0.0.1"),
         ("b", "10.0.0.2"),
         ("c", "10.0.0.3"),
@@ -188,108 +188,122 @@ mod tests {
         ("f", "10.0.0.6"),
     ];
 
-    const NONE: [usize; 0] = [];
+    const NOBODY: [usize; 0] = [];
 
-    /// The first `count` of six members, each of which found no list at its start.
+    /// Returns the first `count` members. None of them votes, or found a peer list at startup.
     fn unlinked(count: usize) -> Vec<Validator> {
-        let lost = SIX[..count].iter().map(|(name, ip)| {
+        let members = MEMBERS[..count].iter().map(|(name, ip)| {
             let mut validator = member(name, ip);
             pod_mut(&mut validator).report = Some(Report::of_nothing());
             validator
         });
-        lost.collect()
+        members.collect()
     }
 
-    /// Lets the pod start with a list of these members.
-    fn loads(validator: &mut Validator, members: &[(&str, &str)]) {
+    /// Makes the pod report that it loaded a list of these members.
+    fn load_list(validator: &mut Validator, members: &[(&str, &str)]) {
         let list: PeerList = published_list(members).list.unwrap();
         let report = Report::of_list(&list, &validator.id);
         pod_mut(validator).report = Report::parse(&report.to_message("G"));
     }
 
-    fn vote(validators: &mut [Validator]) {
+    fn start_voting(validators: &mut [Validator]) {
         for validator in validators {
             pod_mut(validator).voting_since = Some(at(10));
         }
     }
 
-    fn needy(validators: Vec<Validator>) -> Vec<usize> {
-        let members = &SIX[..validators.len()];
+    /// Returns the indices of the members that need a restart to connect.
+    fn needing_restart(validators: Vec<Validator>) -> Vec<usize> {
+        let members = &MEMBERS[..validators.len()];
         let snapshot = with_list(snapshot(validators), published_list(members));
         let groups = form(&snapshot, &Options::default());
         assess(&groups[0]).needy
     }
 
     #[test]
-    fn members_that_loaded_nothing_and_do_not_vote_are_needy() {
-        assert_eq!(needy(unlinked(4)), [0, 1, 2, 3]);
+    fn member_needs_restart_when_it_has_no_links_and_does_not_vote() {
+        assert_eq!(needing_restart(unlinked(4)), [0, 1, 2, 3]);
+
         // A quorum votes, so it is connected; the last member is not.
-        let mut all = unlinked(5);
-        vote(&mut all[..4]);
-        assert_eq!(needy(all), [4]);
+        let mut validators = unlinked(5);
+        start_voting(&mut validators[..4]);
+        assert_eq!(needing_restart(validators), [4]);
     }
 
     #[test]
-    fn a_voting_member_is_connected_whatever_its_pod_loaded() {
+    fn voting_member_is_connected_even_without_links() {
         for count in 1..=6 {
-            let mut all = unlinked(count);
-            vote(&mut all);
-            assert_eq!(needy(all), NONE, "{count}");
+            let mut validators = unlinked(count);
+            start_voting(&mut validators);
+
+            assert_eq!(needing_restart(validators), NOBODY, "{count}");
         }
     }
 
     #[test]
-    fn a_member_that_does_not_vote_is_linked_by_its_list_or_that_of_voting_ones() {
-        let mut all = unlinked(5);
-        vote(&mut all[..4]);
-        // Like a new member or one that was away: it found all of them in the list.
-        loads(&mut all[4], &SIX);
-        assert_eq!(needy(all.clone()), NONE);
-        // It found one of them: fewer than three links are too few.
-        loads(&mut all[4], &SIX[..1]);
-        assert_eq!(needy(all.clone()), [4]);
-        pod_mut(&mut all[4]).report = Some(Report::of_nothing());
-        for other in &mut all[..3] {
-            loads(other, &SIX);
+    fn non_voting_member_is_connected_by_three_links_in_either_direction() {
+        let mut validators = unlinked(5);
+        start_voting(&mut validators[..4]);
+
+        // The fifth member loaded all the others.
+        load_list(&mut validators[4], &MEMBERS);
+        assert_eq!(needing_restart(validators.clone()), NOBODY);
+
+        // One link is too few.
+        load_list(&mut validators[4], &MEMBERS[..1]);
+        assert_eq!(needing_restart(validators.clone()), [4]);
+
+        // The fifth member loaded nobody, but three voting members loaded its address.
+        pod_mut(&mut validators[4]).report = Some(Report::of_nothing());
+        for other in &mut validators[..3] {
+            load_list(other, &MEMBERS);
         }
-        assert_eq!(needy(all), NONE, "three of those that vote dial it");
+        assert_eq!(needing_restart(validators), NOBODY);
     }
 
     #[test]
-    fn the_part_that_does_not_vote_is_needy_even_if_it_is_the_larger() {
+    fn non_voting_part_of_split_group_needs_restart_even_if_larger() {
         // a and b are a quorum and vote; c, d, e and f loaded each other.
-        let mut all = unlinked(6);
-        vote(&mut all[..2]);
-        for other in &mut all[2..] {
-            loads(other, &SIX[2..]);
+        let mut validators = unlinked(6);
+        start_voting(&mut validators[..2]);
+        for other in &mut validators[2..] {
+            load_list(other, &MEMBERS[2..]);
         }
-        assert_eq!(needy(all), [2, 3, 4, 5]);
+
+        assert_eq!(needing_restart(validators), [2, 3, 4, 5]);
     }
 
     #[test]
-    fn a_terminating_pod_does_not_vote_and_disconnects_no_other() {
-        let mut all = unlinked(4);
-        vote(&mut all);
-        pod_mut(&mut all[1]).deleting = true;
-        assert_eq!(needy(all.clone()), NONE, "what its next pod loads is not known");
-        // Its next pod found no list.
-        pod_mut(&mut all[1]).deleting = false;
-        pod_mut(&mut all[1]).voting_since = None;
-        assert_eq!(needy(all), [1]);
-    }
-
-    #[test]
-    fn an_unknown_link_counts_as_present() {
-        let mut all = unlinked(6);
-        for silent in &mut all[..4] {
-            pod_mut(silent).report = None;
-        }
-        assert_eq!(needy(all.clone()), NONE);
-        pod_mut(&mut all[0]).report = Some(Report::of_nothing());
-        vote(&mut all[1..4]);
+    fn terminating_pod_needs_no_restart_until_its_replacement_reports() {
+        let mut validators = unlinked(4);
+        start_voting(&mut validators);
+        pod_mut(&mut validators[1]).deleting = true;
         assert_eq!(
-            needy(all),
-            NONE,
+            needing_restart(validators.clone()),
+            NOBODY,
+            "the next pod may load the list"
+        );
+
+        // The next pod found no list.
+        pod_mut(&mut validators[1]).deleting = false;
+        pod_mut(&mut validators[1]).voting_since = None;
+        assert_eq!(needing_restart(validators), [1]);
+    }
+
+    #[test]
+    fn member_without_report_counts_as_linked_to_everyone() {
+        let mut validators = unlinked(6);
+        for validator in &mut validators[..4] {
+            pod_mut(validator).report = None;
+        }
+        assert_eq!(needing_restart(validators.clone()), NOBODY);
+
+        pod_mut(&mut validators[0]).report = Some(Report::of_nothing());
+        start_voting(&mut validators[1..4]);
+        assert_eq!(
+            needing_restart(validators),
+            NOBODY,
             "three voting members without a report are linked with all"
         );
     }

@@ -27,6 +27,8 @@ mod departing_tests;
 pub(crate) mod first_quorum;
 #[cfg(test)]
 mod first_quorum_tests;
+#[cfg(test)]
+mod fixtures;
 pub mod groups;
 #[cfg(test)]
 mod groups_tests;

@@ -72,8 +72,15 @@ pub(super) fn plan(snapshot: &Snapshot, volumes: &Volumes) -> Plan {
     make_plan(&observed, &Options::default())
 }
 
-/// Returns the planned set and the `quorumHeld` message of the first validator that is not suspended.
-pub(super) fn outcome(snapshot: &Snapshot, volumes: &Volumes) -> (String, String) {
+pub(super) struct Outcome {
+    /// The keys of the planned quorum set, or an empty string if there is no set.
+    pub(super) set: String,
+    /// The `quorumHeld` message, or an empty string if nothing blocks the set.
+    pub(super) hold: String,
+}
+
+/// Returns what the operator plans for the first validator that is not suspended.
+pub(super) fn outcome(snapshot: &Snapshot, volumes: &Volumes) -> Outcome {
     let staying = snapshot
         .validators
         .iter()
@@ -83,7 +90,10 @@ pub(super) fn outcome(snapshot: &Snapshot, volumes: &Volumes) -> (String, String
         quorum, quorum_held, ..
     } = plan(snapshot, volumes).reports.remove(&staying.id).unwrap().peers;
     let keys = quorum.map(|set| set.validators.concat());
-    (keys.unwrap_or_default(), quorum_held.unwrap_or_default())
+    Outcome {
+        set: keys.unwrap_or_default(),
+        hold: quorum_held.unwrap_or_default(),
+    }
 }
 
 /// Simulates the `kubectl annotate` command at the end of a status message.

@@ -1,10 +1,12 @@
-//! Tests: the quorum set that the operator makes for a group.
+//! Tests how a group's generated quorum set changes when validators join, leave or get a new seed.
+//!
+//! Each letter in a string such as `"abc"` is a validator and its public key.
 
 use proptest::collection::btree_set;
 use proptest::prelude::*;
 
 use super::*;
-use crate::controller::peering::quorum_samples::{network, outcome, plan, stop, stop_voting, validator};
+use crate::controller::peering::quorum_samples::{Outcome, network, outcome, plan, stop, stop_voting, validator};
 use crate::controller::samples::{pod_mut, snapshot, workload_mut};
 use crate::core_config::quorum::split::find_disjoint_quorums;
 
@@ -19,173 +21,198 @@ fn set(keys: &BTreeSet<&str>, percent: u8) -> QuorumSet {
 }
 
 proptest! {
-    /// Whatever runs with the set before a step, and whatever with the one after it: no two quorums are disjoint.
+    /// During a step, each validator runs with either the old or the new set, depending on its bit in `restarted`.
     #[test]
-    fn no_step_lets_the_network_split(
-        before in btree_set(prop::sample::select(&KEYS[..]), 1..=9),
-        wanted in btree_set(prop::sample::select(&KEYS[..]), 1..=9),
+    fn steps_reach_desired_set_without_allowing_disjoint_quorums(
+        initial in btree_set(prop::sample::select(&KEYS[..]), 1..=9),
+        desired in btree_set(prop::sample::select(&KEYS[..]), 1..=9),
         voting in btree_set(prop::sample::select(&KEYS[..]), 0..=9),
         percent in 51_u8..=100,
-        choice in any::<u16>(),
+        restarted in any::<u16>(),
     ) {
-        let mut present = before;
+        let mut current = initial;
+
         for _ in 0..=2 * KEYS.len() {
-            let next = step(&present, &wanted, &voting, percent);
-            let (old, new) = (set(&present, percent), set(&next, percent));
-            let all = present.union(&next).enumerate();
-            let sets: Vec<(&str, &QuorumSet)> =
-                all.map(|(index, key)| (*key, if choice >> index & 1 == 1 { &new } else { &old })).collect();
-            prop_assert_eq!(find_disjoint_quorums(&sets), None);
-            present = next;
+            let next = step(&current, &desired, &voting, percent);
+
+            let old_set = set(&current, percent);
+            let new_set = set(&next, percent);
+            let loaded_sets: Vec<(&str, &QuorumSet)> = current
+                .union(&next)
+                .enumerate()
+                .map(|(index, key)| (*key, if restarted >> index & 1 == 1 { &new_set } else { &old_set }))
+                .collect();
+            prop_assert_eq!(find_disjoint_quorums(&loaded_sets), None);
+            current = next;
         }
-        prop_assert_eq!(present, wanted, "it arrives");
+
+        prop_assert_eq!(current, desired);
     }
 }
 
-/// The set after a change to a network of these validators, and what holds it.
-fn after(names: &str, change: impl FnOnce(&mut Vec<Validator>)) -> (String, String) {
-    let mut all = network(names);
-    change(&mut all);
-    outcome(&snapshot(all), &Volumes::Ignored)
+fn outcome_of(validators: &[Validator]) -> Outcome {
+    outcome(&snapshot(validators.to_vec()), &Volumes::Ignored)
 }
 
 #[test]
-fn it_stays_while_somebody_of_it_runs_elsewhere() {
-    assert_eq!(after("abcd", |all| all[3].list.name = "z".to_owned()).0, "abcd");
-    let mut deleted = snapshot(network("abcd")[..3].to_vec());
-    assert_eq!(outcome(&deleted, &Volumes::Ignored).0, "abc");
-    let key = |namespace: &str| (namespace.to_owned(), "d".to_owned());
-    deleted.keys_without_node.insert(key("tenant"));
-    assert_eq!(
-        outcome(&deleted, &Volumes::Ignored).0,
-        "abc",
-        "another namespace cannot hold it"
-    );
-    deleted.keys_without_node.insert(key("stellar"));
-    assert_eq!(outcome(&deleted, &Volumes::Ignored).0, "abcd", "its pod still runs");
+fn validator_stays_in_set_after_moving_to_another_peer_list() {
+    let mut validators = network("abcd");
+    validators[3].list.name = "z".to_owned();
+
+    assert_eq!(outcome_of(&validators).set, "abcd");
 }
 
 #[test]
-fn the_percentage_is_a_step_of_its_own() {
-    let mut all = network("abc");
-    for validator in &mut all {
+fn deleted_validator_stays_in_set_while_its_pod_runs_in_the_namespace() {
+    for (case, namespaces_with_pod, expected) in [
+        ("pod is gone", &[][..], "abc"),
+        ("pod with that key in another namespace", &["tenant"], "abc"),
+        ("pod still runs", &["tenant", "stellar"], "abcd"),
+    ] {
+        let mut snapshot = snapshot(network("abcd")[..3].to_vec());
+        for &namespace in namespaces_with_pod {
+            snapshot
+                .keys_without_node
+                .insert((namespace.to_owned(), "d".to_owned()));
+        }
+
+        assert_eq!(outcome(&snapshot, &Volumes::Ignored).set, expected, "{case}");
+    }
+}
+
+#[test]
+fn threshold_and_members_never_change_in_the_same_step() {
+    let mut validators = network("abc");
+    for validator in &mut validators {
         validator.made_quorum.as_mut().unwrap().percent = 51;
     }
-    let next_set = |all: &[Validator]| {
-        let reports = plan(&snapshot(all.to_vec()), &Volumes::Ignored).reports;
-        let made = reports[&all[0].id].peers.quorum.clone().unwrap();
-        (made.validators.len(), made.threshold_percent)
+    let next_size_and_percent = |validators: &[Validator]| {
+        let reports = plan(&snapshot(validators.to_vec()), &Volumes::Ignored).reports;
+        let set = reports[&validators[0].id].peers.quorum.clone().unwrap();
+        (set.validators.len(), set.threshold_percent)
     };
-    assert_eq!(next_set(&all), (3, 51));
-    all.push(validator('d', Some("abc")));
-    assert_eq!(next_set(&all), (4, 67));
+    assert_eq!(next_size_and_percent(&validators), (3, 51));
+
+    validators.push(validator('d', Some("abc")));
+    assert_eq!(next_size_and_percent(&validators), (4, 67));
+}
+
+type Change = fn(&mut Vec<Validator>);
+
+#[test]
+fn set_follows_joins_and_departures_but_not_outages() {
+    let add_e: Change = |nodes| nodes.push(validator('e', Some("abcd")));
+    let add_non_voting_e: Change = |nodes| {
+        nodes.push(validator('e', Some("abcd")));
+        stop_voting(&mut nodes[4]);
+    };
+    let cases: [(&str, Change, &str); 6] = [
+        ("no change", |_| {}, "abcd"),
+        ("b has no pod", |nodes| nodes[1].pod = None, "abcd"),
+        ("b is suspended", |nodes| nodes[1].suspended = true, "acd"),
+        ("a is deleted", |nodes| drop(nodes.remove(0)), "bcd"),
+        ("e joins", add_e, "abcde"),
+        ("e does not vote yet", add_non_voting_e, "abcd"),
+    ];
+
+    for (case, change, expected) in cases {
+        let mut validators = network("abcd");
+        change(&mut validators);
+
+        assert_eq!(outcome_of(&validators).set, expected, "{case}");
+    }
 }
 
 #[test]
-fn it_follows_who_joins_and_leaves_and_not_who_is_away() {
-    let with = |change: &dyn Fn(&mut Vec<Validator>)| after("abcd", change).0;
-    assert_eq!(with(&|_| {}), "abcd");
-    assert_eq!(with(&|all| all[1].pod = None), "abcd", "it is away");
-    assert_eq!(with(&|all| all[1].suspended = true), "acd");
-    assert_eq!(with(&|all| drop(all.remove(0))), "bcd");
-    assert_eq!(with(&|all| all.push(validator('e', Some("abcd")))), "abcde");
-    let silent = |all: &mut Vec<Validator>| {
-        all.push(validator('e', Some("abcd")));
-        stop_voting(&mut all[4]);
-    };
-    assert_eq!(with(&silent), "abcd", "it does not vote yet");
-    let older = |all: &mut Vec<Validator>| {
-        all[1].suspended = true;
-        pod_mut(&mut all[2]).has_older_quorum_set = true;
-    };
-    assert_eq!(with(&older), "abcd", "one still runs with the set before");
-    let stored = |all: &mut Vec<Validator>| {
-        all[1].suspended = true;
-        workload_mut(&mut all[2]).spec_hash = Some("old".to_owned());
-    };
-    assert_eq!(with(&stored), "abcd", "one may start with the set before");
+fn set_does_not_change_while_a_pod_or_template_has_the_previous_set() {
+    let mut old_pod = network("abcd");
+    old_pod[1].suspended = true;
+    let mut old_template = old_pod.clone();
+    pod_mut(&mut old_pod[2]).has_older_quorum_set = true;
+    workload_mut(&mut old_template[2]).spec_hash = Some("old".to_owned());
+
+    assert_eq!(outcome_of(&old_pod).set, "abcd");
+    assert_eq!(outcome_of(&old_template).set, "abcd");
 }
 
 #[test]
-fn it_says_what_holds_it() {
-    let older = |all: &mut Vec<Validator>| pod_mut(&mut all[2]).has_older_quorum_set = true;
-    assert_eq!(after("abcd", older).1, "", "it follows all");
-    let leaves = |all: &mut Vec<Validator>| {
-        all[1].suspended = true;
-        older(all);
-    };
+fn status_names_validator_whose_older_set_blocks_a_change() {
+    let mut validators = network("abcd");
+    pod_mut(&mut validators[2]).has_older_quorum_set = true;
+    assert_eq!(outcome_of(&validators).hold, "", "no change is pending");
+
+    validators[1].suspended = true;
+
     let expected = "stellar/c still runs with an earlier quorum set, or may start with one";
-    assert_eq!(after("abcd", leaves).1, expected);
+    assert_eq!(outcome_of(&validators).hold, expected);
 }
 
 #[test]
-fn a_set_changes_only_while_it_and_the_next_one_can_close_ledgers() {
-    let halted = after("abcd", |all| {
-        stop(&mut all[3]);
-        stop_voting(&mut all[2]);
-    });
-    let expected = "too few validators of the current quorum set are voting: waiting for stellar/c";
-    assert_eq!(halted, ("abcd".to_owned(), expected.to_owned()));
-    let would_halt = after("abcd", |all| {
-        all[3].suspended = true;
-        stop_voting(&mut all[2]);
-    });
-    let expected = "too few validators of the next quorum set are voting: waiting for stellar/c";
-    assert_eq!(would_halt, ("abcd".to_owned(), expected.to_owned()));
+fn set_changes_only_when_current_and_next_set_have_enough_voters() {
+    let mut validators = network("abcd");
+    stop_voting(&mut validators[2]);
+
+    validators[3].suspended = true;
+    let while_d_runs = outcome_of(&validators);
+    stop(&mut validators[3]);
+    let after_d_stopped = outcome_of(&validators);
+
+    let too_few = |set: &str| format!("too few validators of the {set} quorum set are voting: waiting for stellar/c");
+    assert_eq!(while_d_runs.set, "abcd");
+    assert_eq!(while_d_runs.hold, too_few("next"));
+    assert_eq!(after_d_stopped.set, "abcd");
+    assert_eq!(after_d_stopped.hold, too_few("current"));
 }
 
 #[test]
-fn one_that_is_resumed_alone_does_not_become_a_network_of_its_own() {
-    let mut all = network("abcd");
-    all[1..].iter_mut().for_each(stop);
-    stop_voting(&mut all[0]);
-    let (set, held) = outcome(&snapshot(all.clone()), &Volumes::Ignored);
+fn validator_resumed_alone_keeps_full_set_and_explains_recovery() {
+    let mut validators = network("abcd");
+    validators[1..].iter_mut().for_each(stop);
+    stop_voting(&mut validators[0]);
+
+    let Outcome { set, hold } = outcome_of(&validators);
+    let reports = plan(&snapshot(validators.clone()), &Volumes::Ignored).reports;
+
     assert_eq!(set, "abcd");
-    assert!(
-        held.contains("needs 3 of its 4 validators, and 1 remain. To recover without losing ledgers, resume b."),
-        "{held}"
-    );
-    let reports = plan(&snapshot(all.clone()), &Volumes::Ignored).reports;
-    assert!(
-        reports[&all[0].id].conditions.iter().any(|one| one.message == held),
-        "a condition says so"
-    );
-    assert!(held.ends_with("stellar-operator recover --namespace stellar"), "{held}");
+    let advice = "needs 3 of its 4 validators, and 1 remain. To recover without losing ledgers, resume b.";
+    assert!(hold.contains(advice), "{hold}");
+    assert!(hold.ends_with("stellar-operator recover --namespace stellar"), "{hold}");
+    let conditions = &reports[&validators[0].id].conditions;
+    assert!(conditions.iter().any(|condition| condition.message == hold));
 }
 
 #[test]
-fn one_that_left_first_and_is_resumed_first_says_whom_it_waits_for() {
-    let (set, held) = after("abc", |all| {
-        all.iter_mut().for_each(stop);
-        all.push(validator('d', Some("abc")));
-        stop_voting(&mut all[3]);
-    });
+fn resumed_validator_outside_the_set_names_member_to_resume() {
+    let mut validators = network("abc");
+    validators.iter_mut().for_each(stop);
+    validators.push(validator('d', Some("abc")));
+    stop_voting(&mut validators[3]);
+
+    let Outcome { set, hold } = outcome_of(&validators);
+
     assert_eq!(set, "abc");
-    assert!(
-        held.contains("and 0 remain. To recover without losing ledgers, resume a."),
-        "{held}"
-    );
+    let advice = "and 0 remain. To recover without losing ledgers, resume a.";
+    assert!(hold.contains(advice), "{hold}");
 }
 
 #[test]
-fn after_the_deletion_of_one_of_three_the_set_stays_so_that_it_can_come_back() {
-    // The pods of the other two are Ready for some seconds more.
-    let (set, held) = after("abc", |all| drop(all.pop()));
+fn set_of_three_keeps_a_deleted_validator_so_that_it_can_return() {
+    // The other two pods stay Ready for a few more seconds.
+    let Outcome { set, hold } = outcome_of(&network("abc")[..2]);
+
     assert_eq!(set, "abc");
-    assert!(
-        held.contains("run the validator c again, with its seed and its volume"),
-        "{held}"
-    );
+    let advice = "run the validator c again, with its seed and its volume";
+    assert!(hold.contains(advice), "{hold}");
 }
 
 #[test]
-fn a_new_seed_replaces_the_old_one_in_one_step() {
-    let rotate = |all: &mut Vec<Validator>| all[3].public_key = Some("x".to_owned());
-    let starting = after("abcd", |all| {
-        rotate(all);
-        stop_voting(&mut all[3]);
-    });
-    let expected = "stellar/d has a new seed, and is not voting with it yet";
-    assert_eq!(starting, ("abcd".to_owned(), expected.to_owned()));
-    assert_eq!(after("abcd", rotate).0, "abcx");
+fn new_key_replaces_old_key_in_one_step_once_it_votes() {
+    let mut validators = network("abcd");
+    validators[3].public_key = Some("x".to_owned());
+    assert_eq!(outcome_of(&validators).set, "abcx");
+
+    stop_voting(&mut validators[3]);
+    let Outcome { set, hold } = outcome_of(&validators);
+    assert_eq!(set, "abcd");
+    assert_eq!(hold, "stellar/d has a new seed, and is not voting with it yet");
 }
