@@ -1,27 +1,29 @@
-//! Tests: the added fields and the preference for amd64, in the pods and in the hash.
+//! Tests how newer spec fields, such as `volumes` and `history.backup`, affect the pod template and the spec hash.
 
 use super::*;
 use crate::crd::CompleteNode;
 
-const TYPES: [&str; 3] = ["Validator", "Horizon", "SorobanRpc"];
+const NODE_TYPES: [&str; 3] = ["Validator", "Horizon", "SorobanRpc"];
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-fn node(node_type: &str, more: &Value) -> CompleteNode {
-    let (block, config) = match node_type {
+/// Returns a minimal testnet node with `spec` merged into its spec.
+fn node(node_type: &str, spec: &Value) -> CompleteNode {
+    let (config_field, config) = match node_type {
         "Validator" => ("validatorConfig", json!({ "seedSecretRef": "seed" })),
         "Horizon" => ("horizonConfig", json!({ "databaseSecretRef": "db" })),
         _ => ("sorobanConfig", json!({})),
     };
     let mut node = json!({
         "metadata": { "name": "node", "namespace": "stellar", "uid": "1" },
-        "spec": { "nodeType": node_type, "network": "testnet", "version": "26.0.1", block: config },
+        "spec": { "nodeType": node_type, "network": "testnet", "version": "26.0.1", config_field: config },
     });
-    json_patch::merge(&mut node["spec"], more);
+    json_patch::merge(&mut node["spec"], spec);
     serde_json::from_value(node).unwrap()
 }
 
-fn template(node_type: &str, more: &Value) -> Result<Value, BuildError> {
-    let (node, pod_security) = (node(node_type, more), PodSecurity::default());
+fn template(node_type: &str, spec: &Value) -> Result<Value, BuildError> {
+    let node = node(node_type, spec);
+    let pod_security = PodSecurity::default();
     let settings = BuildSettings {
         operator_image: "operator:1".to_owned(),
         cluster_domain: "cluster.local".to_owned(),
@@ -39,6 +41,12 @@ fn containers(template: &Value) -> impl Iterator<Item = &Value> {
     lists.into_iter().flatten().flatten()
 }
 
+fn container<'a>(template: &'a Value, name: &str) -> &'a Value {
+    containers(template)
+        .find(|container| container["name"] == name)
+        .expect(name)
+}
+
 fn with_volume() -> Value {
     json!({
         "volumes": [{ "name": "keys", "secret": { "secretName": "keys" } }],
@@ -46,115 +54,125 @@ fn with_volume() -> Value {
     })
 }
 
-fn keeping(ledgers: Option<u32>) -> Value {
-    json!({ "validatorConfig": { "history": { "publish": "Volume", "keepLedgers": ledgers } } })
+fn publishing_to_volume(keep_ledgers: Option<u32>) -> Value {
+    json!({ "validatorConfig": { "history": { "publish": "Volume", "keepLedgers": keep_ledgers } } })
 }
 
 #[test]
-fn volumes_reach_the_containers_with_the_image_of_the_node_and_no_other() {
+fn user_volumes_are_mounted_only_in_containers_with_the_node_image() {
     for (node_type, expected) in [
         ("Validator", &["new-db", "stellar-core"][..]),
         ("Horizon", &["horizon"]),
         ("SorobanRpc", &["stellar-rpc"]),
     ] {
-        let mut more = with_volume();
+        let mut spec = with_volume();
         if node_type == "Validator" {
-            json_patch::merge(&mut more, &keeping(None));
+            json_patch::merge(&mut spec, &publishing_to_volume(None));
         }
-        let template = template(node_type, &more).unwrap();
-        let has = |list: &Value, item: &Value| list.as_array().unwrap().contains(item);
-        assert!(has(&template["spec"]["volumes"], &more["volumes"][0]));
-        let mounting = containers(&template).filter(|one| has(&one["volumeMounts"], &more["volumeMounts"][0]));
-        assert_eq!(mounting.map(|one| one["name"].clone()).collect::<Vec<_>>(), expected);
+
+        let template = template(node_type, &spec).unwrap();
+
+        let contains = |list: &Value, item: &Value| list.as_array().unwrap().contains(item);
+        assert!(
+            contains(&template["spec"]["volumes"], &spec["volumes"][0]),
+            "{node_type}"
+        );
+        let mounted_in: Vec<_> = containers(&template)
+            .filter(|container| contains(&container["volumeMounts"], &spec["volumeMounts"][0]))
+            .map(|container| container["name"].clone())
+            .collect();
+        assert_eq!(mounted_in, expected, "{node_type}");
         assert!(!template["metadata"].to_string().contains("keys"), "{template}");
     }
 }
 
 #[test]
-fn a_volume_that_was_stored_without_the_webhook_builds_no_pod() {
-    for node_type in TYPES {
-        let more = json!({ "volumes": [{ "name": "root", "hostPath": { "path": "/" } }] });
-        let error = template(node_type, &more).unwrap_err().to_string();
-        assert!(error.contains("spec.volumes[0].hostPath"), "{error}");
+fn build_refuses_host_path_volume_that_bypassed_the_webhook() {
+    for node_type in NODE_TYPES {
+        let spec = json!({ "volumes": [{ "name": "root", "hostPath": { "path": "/" } }] });
+        let error = template(node_type, &spec).unwrap_err().to_string();
+
+        assert!(error.contains("spec.volumes[0].hostPath"), "{node_type}: {error}");
     }
 }
 
-/// A name or a path that admission does not know as the operator's would collide in the pod.
+/// A volume name or mount path that admission does not reserve would appear twice in the pod.
 #[test]
-fn admission_reserves_each_volume_and_mount_of_the_operator() {
+fn user_cannot_reuse_volume_names_or_mount_paths_of_the_operator() {
     let private = json!({ "network": "Mine ; 2026", "validatorConfig": { "quorum": { "from": "Group" } } });
-    for (node_type, more) in [
+    for (node_type, spec) in [
         ("Validator", private),
         ("Horizon", json!({})),
         ("SorobanRpc", json!({})),
     ] {
-        let pod = template(node_type, &more).unwrap()["spec"].take();
+        let pod = template(node_type, &spec).unwrap()["spec"].take();
+
         for volume in pod["volumes"].as_array().unwrap() {
             let same_name = json!({ "volumes": [{ "name": volume["name"], "emptyDir": {} }] });
-            assert!(template(node_type, &same_name).is_err(), "{volume}");
+            assert!(template(node_type, &same_name).is_err(), "{node_type}: {volume}");
         }
         for mount in pod["containers"][0]["volumeMounts"].as_array().unwrap() {
             let mut same_path = with_volume();
             same_path["volumeMounts"][0]["mountPath"] = mount["mountPath"].clone();
-            assert!(template(node_type, &same_path).is_err(), "{mount}");
+            assert!(template(node_type, &same_path).is_err(), "{node_type}: {mount}");
         }
     }
 }
 
 #[test]
-fn the_history_sidecar_can_delete_only_where_the_spec_asks_for_it() {
-    for kept in [None, Some(2000)] {
-        let template = template("Validator", &keeping(kept)).unwrap();
-        let history = containers(&template).find(|one| one["name"] == "history").unwrap();
-        let has_flag = history["args"].to_string().contains("--keep-ledgers=2000");
-        assert_eq!(has_flag, kept.is_some());
-        assert_eq!(history["volumeMounts"][0]["readOnly"], kept.is_none());
+fn history_sidecar_can_prune_only_when_keep_ledgers_is_set() {
+    for keep_ledgers in [None, Some(2000)] {
+        let template = template("Validator", &publishing_to_volume(keep_ledgers)).unwrap();
+
+        let sidecar = container(&template, "history");
+        let has_flag = sidecar["args"].to_string().contains("--keep-ledgers=2000");
+        assert_eq!(has_flag, keep_ledgers.is_some());
+        assert_eq!(sidecar["volumeMounts"][0]["readOnly"], keep_ledgers.is_none());
     }
 }
 
 #[test]
-fn a_restore_has_the_resources_of_stellar_core_and_the_sidecar_can_refill() {
+fn backup_gives_restore_the_core_resources_and_sidecar_write_access() {
     let history = json!({ "publish": "Volume", "backup": { "url": "s3://a/b" } });
     let config = json!({ "quorum": { "from": "Group" }, "history": history });
+
     for resources in [Value::Null, json!({ "limits": { "cpu": "2" } })] {
-        let more = json!({ "network": "Mine ; 2026", "resources": resources, "validatorConfig": config });
-        let mut built = json!({ "spec": { "template": template("Validator", &more).unwrap() } });
-        request_defaults(&mut built, &Network::parse("Mine ; 2026"));
-        let named = |name: &str| {
-            containers(&built["spec"]["template"])
-                .find(|one| one["name"] == name)
-                .unwrap()
-        };
-        assert_eq!(named("await-ledger")["resources"], named("stellar-core")["resources"]);
-        assert_eq!(named("history")["volumeMounts"][0]["readOnly"], false);
+        let spec = json!({ "network": "Mine ; 2026", "resources": resources, "validatorConfig": config });
+        let mut set = json!({ "spec": { "template": template("Validator", &spec).unwrap() } });
+        request_defaults(&mut set, &Network::parse("Mine ; 2026"));
+
+        // The `await-ledger` container runs the restore.
+        let [restore, core, sidecar] =
+            ["await-ledger", "stellar-core", "history"].map(|name| container(&set["spec"]["template"], name));
+        assert_eq!(restore["resources"], core["resources"], "{resources}");
+        assert_eq!(sidecar["volumeMounts"][0]["readOnly"], false, "{resources}");
     }
 }
 
-/// The first three are the hashes that the releases stored. Another value restarts nodes at an upgrade.
+/// The first three hashes are those that earlier releases stored. A different hash would restart nodes on upgrade.
 #[test]
-fn only_a_spec_that_uses_an_added_field_has_another_hash() {
+fn spec_hash_changes_only_when_an_added_field_affects_the_pod() {
     let upgrades = json!({ "validatorConfig": { "upgrades": { "baseFee": 200 } } });
-    let helpers = json!({ "sorobanConfig": { "helperResources": { "limits": { "cpu": "1" } } } });
-    let empty = json!({ "volumes": [], "volumeMounts": [] });
-    let hashes = [
-        ("Validator", &upgrades),
-        ("Horizon", &empty),
-        ("SorobanRpc", &empty),
-        ("Validator", &with_volume()),
-        ("Validator", &keeping(None)),
-        ("Validator", &keeping(Some(2000))),
-        ("SorobanRpc", &helpers),
-    ]
-    .map(|(node_type, more)| Node::from(&node(node_type, more)).spec_hash());
-    #[rustfmt::skip]
-    assert_eq!(hashes, [
-        "5db9281652fe178f", "f21ef513c10d9e6a", "8530b65d6691a14d",
-        "c5826051a5005e95", "dd7684377168eba4", "85178a4de7c0c713", "9ae54097f2731a92",
-    ]);
+    let helper_resources = json!({ "sorobanConfig": { "helperResources": { "limits": { "cpu": "1" } } } });
+    let no_volumes = json!({ "volumes": [], "volumeMounts": [] });
+
+    for (node_type, spec, expected) in [
+        ("Validator", &upgrades, "5db9281652fe178f"),
+        ("Horizon", &no_volumes, "f21ef513c10d9e6a"),
+        ("SorobanRpc", &no_volumes, "8530b65d6691a14d"),
+        ("Validator", &with_volume(), "c5826051a5005e95"),
+        ("Validator", &publishing_to_volume(None), "dd7684377168eba4"),
+        ("Validator", &publishing_to_volume(Some(2000)), "85178a4de7c0c713"),
+        ("SorobanRpc", &helper_resources, "9ae54097f2731a92"),
+    ] {
+        let hash = Node::from(&node(node_type, spec)).spec_hash();
+
+        assert_eq!(hash, expected, "{node_type} {spec}");
+    }
 }
 
 #[test]
-fn pods_with_stellars_images_prefer_amd64_unless_the_user_has_chosen() {
+fn pods_with_sdf_images_prefer_amd64_unless_user_overrides_it() {
     let term = |key: &str, value: &str| {
         let expression = json!({ "key": key, "operator": "In", "values": [value] });
         json!({ "weight": 100, "preference": { "matchExpressions": [expression] } })
@@ -162,8 +180,9 @@ fn pods_with_stellars_images_prefer_amd64_unless_the_user_has_chosen() {
     let [amd64, arm64] = ["amd64", "arm64"].map(|value| term("kubernetes.io/arch", value));
     let zone = term("zone", "a");
     let preferring = |term: &Value| json!({ "affinity": { "nodeAffinity": { PREFERRED: [term] } } });
-    for node_type in TYPES {
-        for (more, expected) in [
+
+    for node_type in NODE_TYPES {
+        for (spec, expected) in [
             (json!({}), json!([amd64])),
             (json!({ "image": "docker.io/stellar/other" }), json!([amd64])),
             (json!({ "affinity": { "podAffinity": {} } }), json!([amd64])),
@@ -172,68 +191,86 @@ fn pods_with_stellars_images_prefer_amd64_unless_the_user_has_chosen() {
             (json!({ "image": "example.org/stellar/own" }), Value::Null),
             (json!({ "affinity": {} }), Value::Null),
         ] {
-            let template = template(node_type, &more).unwrap();
+            let template = template(node_type, &spec).unwrap();
+
             let affinity = &template["spec"]["affinity"];
-            assert_eq!(affinity["nodeAffinity"][PREFERRED], expected, "{node_type} {more}");
-            assert_eq!(affinity["podAntiAffinity"].is_object(), more["affinity"].is_null());
+            assert_eq!(affinity["nodeAffinity"][PREFERRED], expected, "{node_type} {spec}");
+            let has_anti_affinity = affinity["podAntiAffinity"].is_object();
+            assert_eq!(has_anti_affinity, spec["affinity"].is_null(), "{node_type} {spec}");
         }
     }
 }
 
 #[test]
-fn discovery_wants_the_template_that_the_controller_builds() {
+fn discovery_and_controller_compute_the_same_spec_hash() {
     use crate::controller::observe::{assemble::Objects, cached_node::base_nodes};
-    let mut more = with_volume();
-    more["validatorConfig"] = json!({ "upgrades": { "protocolVersion": "wrong" } });
+
+    let mut spec = with_volume();
+    spec["validatorConfig"] = json!({ "upgrades": { "protocolVersion": "wrong" } });
     let cached = [std::sync::Arc::new(
-        serde_json::from_value(json!(node("Validator", &more))).unwrap(),
+        serde_json::from_value(json!(node("Validator", &spec))).unwrap(),
     )];
     let objects = Objects {
         nodes: base_nodes(&cached),
         ..Objects::default()
     };
+
     let (snapshot, _) = objects.build_snapshot(&cached, jiff::Timestamp::UNIX_EPOCH);
+
     assert_eq!(
         snapshot.validators[0].spec_hash.as_deref(),
-        built_from(&template("Validator", &more).unwrap())
+        built_from(&template("Validator", &spec).unwrap())
     );
 }
 
-#[test]
-fn only_the_containers_that_call_the_store_get_its_credentials() {
-    let mut more = keeping(None);
-    more["network"] = json!("Private ; 2026");
-    more["validatorConfig"]["quorum"] = json!({ "from": "Group" });
-    let without = template("Validator", &more).unwrap();
-    more["validatorConfig"]["history"]["backup"] = json!({ "url": "s3://a/b", "credentialsSecretRef": "store" });
-    let with = template("Validator", &more).unwrap();
-    let secret = json!([{ "secretRef": { "name": "store", "optional": true } }]);
-    let holders = containers(&with).filter(|one| one["envFrom"] == secret);
-    let holders: Vec<_> = holders.map(|one| &one["name"]).collect();
-    assert_eq!(holders, ["report-ledger", "await-ledger", "history"]);
-    assert_eq!(containers(&with).count(), containers(&without).count());
-    assert_ne!(built_from(&with), built_from(&without));
-    more["validatorConfig"]["history"]["backup"]["url"] = json!("s3://a/$(AWS_SECRET_ACCESS_KEY)");
-    assert!(template("Validator", &more).is_err());
+/// Returns the spec of a validator on a private network, with this `history.backup`.
+fn with_backup(backup: &Value) -> Value {
+    let mut spec = publishing_to_volume(None);
+    spec["network"] = json!("Private ; 2026");
+    spec["validatorConfig"]["quorum"] = json!({ "from": "Group" });
+    spec["validatorConfig"]["history"]["backup"] = backup.clone();
+    spec
 }
 
 #[test]
-fn a_small_limit_of_ephemeral_storage_gets_room_for_the_copied_program() {
+fn only_containers_that_use_the_backup_get_its_credentials() {
+    let backup = json!({ "url": "s3://a/b", "credentialsSecretRef": "store" });
+
+    let backed_up = template("Validator", &with_backup(&backup)).unwrap();
+    let plain = template("Validator", &with_backup(&Value::Null)).unwrap();
+
+    let credentials = json!([{ "secretRef": { "name": "store", "optional": true } }]);
+    let with_credentials: Vec<_> = containers(&backed_up)
+        .filter(|container| container["envFrom"] == credentials)
+        .map(|container| &container["name"])
+        .collect();
+    assert_eq!(with_credentials, ["report-ledger", "await-ledger", "history"]);
+    assert_eq!(containers(&backed_up).count(), containers(&plain).count());
+    assert_ne!(built_from(&backed_up), built_from(&plain));
+}
+
+#[test]
+fn backup_url_with_variable_reference_is_refused() {
+    let backup = json!({ "url": "s3://a/$(AWS_SECRET_ACCESS_KEY)", "credentialsSecretRef": "store" });
+
+    assert!(template("Validator", &with_backup(&backup)).is_err());
+}
+
+#[test]
+fn small_ephemeral_storage_limit_is_raised_to_fit_the_operator_binary() {
     let limit = |amount: &str| json!({ "limits": { "ephemeral-storage": amount } });
-    for (helper, core, expected) in [
-        (limit("32Mi"), json!({}), [Some("96Mi"), None]),
-        (json!({}), limit("10M"), [None, Some("74Mi")]),
-        (limit("32Mi"), limit("1Gi"), [Some("32Mi"), Some("1Gi")]),
-        (json!({}), json!({}), [None, None]),
+
+    for (case, helper, core, expected) in [
+        ("small helper limit", limit("32Mi"), json!({}), [Some("96Mi"), None]),
+        ("small core limit", json!({}), limit("10M"), [None, Some("74Mi")]),
+        ("large total", limit("32Mi"), limit("1Gi"), [Some("32Mi"), Some("1Gi")]),
+        ("no limits", json!({}), json!({}), [None, None]),
     ] {
         let spec = json!({ "resources": core, "validatorConfig": { "helperResources": helper } });
+
         let template = template("Validator", &spec).unwrap();
-        let limits = ["health", "stellar-core"].map(|name| {
-            let container = containers(&template)
-                .find(|container| container["name"] == name)
-                .unwrap();
-            container["resources"]["limits"]["ephemeral-storage"].as_str()
-        });
-        assert_eq!(limits, expected);
+
+        let limit_of = |name: &str| container(&template, name)["resources"]["limits"]["ephemeral-storage"].as_str();
+        assert_eq!([limit_of("health"), limit_of("stellar-core")], expected, "{case}");
     }
 }

@@ -156,7 +156,7 @@ fn fill_missing_resources(stateful_set: &mut Value, resources: &Value) {
 mod tests {
     use super::*;
 
-    fn set(resources: &Value) -> Value {
+    fn stateful_set(resources: &Value) -> Value {
         let core = json!({ "name": labels::CORE_CONTAINER, "resources": resources });
         let others = json!([{ "name": labels::NEW_DB_CONTAINER }, { "name": labels::HEALTH_CONTAINER }]);
         json!({ "spec": {
@@ -165,56 +165,66 @@ mod tests {
         } })
     }
 
-    fn of_core(set: &Value) -> Value {
+    fn core_resources(set: &Value) -> Value {
         set["spec"]["template"]["spec"]["containers"][0]["resources"].clone()
     }
 
     #[test]
-    fn a_helper_has_each_resource_that_the_spec_names_and_the_defaults_for_the_rest() {
-        let of = |given: Value| {
-            let given: ResourceRequirements = serde_json::from_value(given).unwrap();
-            helper_resources(Some(&given))
-        };
-        let amount = json!({ "cpu": "50m", "memory": "64Mi" });
-        assert_eq!(helper_resources(None), json!({ "requests": amount, "limits": amount }));
+    fn helper_resources_use_defaults_only_for_resources_missing_from_spec() {
+        let default = json!({ "cpu": "50m", "memory": "64Mi" });
         assert_eq!(
-            of(json!({ "requests": { "memory": "128Mi", "ephemeral-storage": "1Mi" } })),
-            json!({
-                "requests": { "cpu": "50m", "memory": "128Mi", "ephemeral-storage": "1Mi" },
-                "limits": { "cpu": "50m" },
-            })
+            helper_resources(None),
+            json!({ "requests": default, "limits": default })
         );
+
+        let spec = json!({ "requests": { "memory": "128Mi", "ephemeral-storage": "1Mi" } });
+        let spec: ResourceRequirements = serde_json::from_value(spec).unwrap();
+        let expected = json!({
+            "requests": { "cpu": "50m", "memory": "128Mi", "ephemeral-storage": "1Mi" },
+            "limits": { "cpu": "50m" },
+        });
+        assert_eq!(helper_resources(Some(&spec)), expected);
+    }
+
+    fn new_stateful_set(resources: &Value, network: &str) -> Value {
+        let mut set = stateful_set(resources);
+        request_defaults(&mut set, &Network::parse(network));
+        set
     }
 
     #[test]
-    fn only_a_new_validator_gets_default_requests() {
-        let (mainnet, private) = (Network::parse("mainnet"), Network::parse("mine"));
-        let new = |resources: Value, network: &Network| {
-            let mut set = set(&resources);
-            request_defaults(&mut set, network);
-            set
-        };
-        let default = new(Value::Null, &mainnet);
-        assert_eq!(of_core(&default)["requests"]["memory"], "12Gi");
-        let before = &default["spec"]["template"]["spec"]["initContainers"];
-        assert_eq!(
-            before[0]["resources"],
-            of_core(&default),
-            "a quota asks for them in each"
-        );
-        assert_eq!(before[1]["resources"], Value::Null);
-        assert_eq!(of_core(&new(Value::Null, &private))["requests"]["memory"], "256Mi");
-        assert_eq!(of_core(&new(json!({}), &mainnet)), json!({}), "switched off");
+    fn new_validator_without_resources_gets_default_requests_of_its_network() {
+        let mainnet = new_stateful_set(&Value::Null, "mainnet");
+        let private = new_stateful_set(&Value::Null, "mine");
+        let opted_out = new_stateful_set(&json!({}), "mainnet");
 
-        let updated = |wanted: Value, stored: &Value| {
-            let (mut desired, stored) = (set(&wanted), serde_json::from_value(stored.clone()).unwrap());
-            keep_default_requests(&mut desired, &stored);
-            of_core(&desired)
-        };
-        let own = json!({ "requests": { "cpu": "1" } });
-        assert_eq!(updated(Value::Null, &default), of_core(&default));
-        assert_eq!(updated(own.clone(), &default), own);
-        assert_eq!(updated(Value::Null, &set(&Value::Null)), Value::Null);
-        assert_eq!(updated(Value::Null, &set(&own)), Value::Null, "taken out of the spec");
+        assert_eq!(core_resources(&mainnet)["requests"]["memory"], "12Gi");
+        assert_eq!(core_resources(&private)["requests"]["memory"], "256Mi");
+        assert_eq!(core_resources(&opted_out), json!({}));
+        // A ResourceQuota requires requests on `new-db` too.
+        let init_containers = &mainnet["spec"]["template"]["spec"]["initContainers"];
+        assert_eq!(init_containers[0]["resources"], core_resources(&mainnet));
+        assert_eq!(init_containers[1]["resources"], Value::Null);
+    }
+
+    #[test]
+    fn update_keeps_stored_default_requests_but_never_adds_them() {
+        let with_defaults = new_stateful_set(&Value::Null, "mainnet");
+        let defaults = core_resources(&with_defaults);
+        let custom = json!({ "requests": { "cpu": "1" } });
+        let unset = Value::Null;
+
+        for (case, stored, in_spec, expected) in [
+            ("defaults stay", with_defaults.clone(), &unset, &defaults),
+            ("spec replaces defaults", with_defaults, &custom, &custom),
+            ("never had requests", stateful_set(&unset), &unset, &unset),
+            ("removed from the spec", stateful_set(&custom), &unset, &unset),
+        ] {
+            let mut desired = stateful_set(in_spec);
+
+            keep_default_requests(&mut desired, &serde_json::from_value(stored).unwrap());
+
+            assert_eq!(core_resources(&desired), *expected, "{case}");
+        }
     }
 }

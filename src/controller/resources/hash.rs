@@ -261,23 +261,40 @@ mod tests {
     use super::*;
     use crate::compat::adapters::spec_hash;
 
-    fn spec(json: Value) -> StellarNodeSpec {
-        serde_json::from_value(json).unwrap()
+    fn hash_of(spec: &Value) -> String {
+        spec_hash(&serde_json::from_value(spec.clone()).unwrap())
+    }
+
+    fn validator(config: &Value) -> Value {
+        json!({ "nodeType": "Validator", "network": "testnet", "version": "26.0.1", "validatorConfig": config })
+    }
+
+    fn horizon() -> Value {
+        json!({
+            "nodeType": "Horizon", "network": "testnet", "version": "23.0.0",
+            "horizonConfig": { "databaseSecretRef": "db" },
+        })
+    }
+
+    fn rpc() -> Value {
+        json!({ "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4", "sorobanConfig": {} })
+    }
+
+    fn patched(mut spec: Value, patch: &Value) -> Value {
+        json_patch::merge(&mut spec, patch);
+        spec
     }
 
     #[test]
-    fn the_spec_hash_changes_only_with_fields_that_determine_pods() {
-        let plain = json!({
-            "nodeType": "Validator", "network": "testnet", "version": "26.0.1",
-            "validatorConfig": {"seedSecretRef": "seed"},
-        });
-        let hash = spec_hash(&spec(plain.clone()));
-        let with = |path: &str, value: Value| {
+    fn validator_hash_changes_only_with_fields_that_affect_the_pod() {
+        let plain = validator(&json!({ "seedSecretRef": "seed" }));
+        let hash_with = |path: &str, value: Value| {
             let mut changed = plain.clone();
             let (parent, key) = path.rsplit_once('/').unwrap();
             changed.pointer_mut(parent).unwrap()[key] = value;
-            spec_hash(&spec(changed))
+            hash_of(&changed)
         };
+
         for (path, value) in [
             ("/suspended", json!(true)),
             ("/replicas", json!(1)),
@@ -302,8 +319,9 @@ mod tests {
                 json!({"name": "all", "namespaces": ["other"]}),
             ),
         ] {
-            assert_eq!(with(path, value), hash, "{path}");
+            assert_eq!(hash_with(path, value), hash_of(&plain), "{path}");
         }
+
         for (path, value) in [
             ("/version", json!("27.0.0")),
             ("/network", json!("TESTNET 2")),
@@ -320,14 +338,16 @@ mod tests {
                 json!({"name": "others", "key": "KNOWN_PEERS"}),
             ),
         ] {
-            assert_ne!(with(path, value), hash, "{path}");
+            assert_ne!(hash_with(path, value), hash_of(&plain), "{path}");
         }
     }
 
-    /// The hashes that released versions have stored: another value would restart every node at an upgrade.
+    /// A different hash would restart every node when the operator is upgraded.
     #[test]
-    fn the_spec_hash_is_the_same_in_every_version() {
-        let pod = json!({
+    fn spec_hash_matches_the_hashes_stored_by_earlier_releases() {
+        let minimal = validator(&json!({ "seedSecretRef": "seed" }));
+        let kms = json!({ "seedSecretRef": "seed", "keySource": "KMS", "kmsConfig": { "seedPath": "/mnt/seed" } });
+        let with_pod_settings = json!({
             "nodeType": "Validator", "network": "My Network ; 2026", "version": "26.0.1",
             "resources": { "limits": { "cpu": "2" } }, "tolerations": [{ "operator": "Exists" }],
             "validatorConfig": {
@@ -335,107 +355,87 @@ mod tests {
                 "database": { "secretKeyRef": { "name": "db", "key": "url" } },
             },
         });
-        let kms = json!({ "seedSecretRef": "seed", "keySource": "KMS", "kmsConfig": { "seedPath": "/mnt/seed" } });
-        let validator = |config: Value| json!({ "nodeType": "Validator", "network": "testnet", "version": "26.0.1", "validatorConfig": config });
-        for (json, hash) in [
-            (validator(json!({ "seedSecretRef": "seed" })), "5db9281652fe178f"),
-            (validator(kms), "eb1dcc2a7a754817"),
-            (pod, "ba81c5d21be58273"),
-            (
-                json!({
-                    "nodeType": "Horizon", "network": "testnet", "version": "23.0.0",
-                    "horizonConfig": { "databaseSecretRef": "db" },
-                }),
-                "a75c1a953b963d82",
-            ),
-            (
-                json!({
-                    "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4",
-                    "storage": { "size": "1Gi" }, "sorobanConfig": {},
-                }),
-                "3529d8c464f24be2",
-            ),
+        let rpc_with_storage = patched(rpc(), &json!({ "storage": { "size": "1Gi" } }));
+
+        for (case, spec, expected) in [
+            ("minimal validator", minimal, "5db9281652fe178f"),
+            ("validator with KMS", validator(&kms), "eb1dcc2a7a754817"),
+            ("validator with pod settings", with_pod_settings, "ba81c5d21be58273"),
+            ("Horizon", horizon(), "a75c1a953b963d82"),
+            ("RPC", rpc_with_storage, "3529d8c464f24be2"),
         ] {
-            assert_eq!(spec_hash(&spec(json.clone())), hash, "{json}");
+            assert_eq!(hash_of(&spec), expected, "{case}");
         }
     }
 
     #[test]
-    fn the_spec_hash_ignores_unused_alternatives() {
-        let of = |config: Value| {
-            spec_hash(&spec(json!({
-                "nodeType": "Validator", "network": "testnet", "version": "26.0.1", "validatorConfig": config,
-            })))
-        };
-        let archive = |on: bool, url: &str| {
-            of(json!({ "seedSecretRef": "seed", "enableHistoryArchive": on, "historyArchiveUrls": [url] }))
+    fn spec_hash_ignores_unused_fields_and_order_of_peers() {
+        let hash = |config: Value| hash_of(&validator(&config));
+
+        let archive = |is_enabled: bool, url: &str| {
+            hash(json!({ "seedSecretRef": "seed", "enableHistoryArchive": is_enabled, "historyArchiveUrls": [url] }))
         };
         assert_ne!(archive(true, "https://a"), archive(true, "https://b"));
         assert_ne!(archive(true, "https://a"), archive(false, "https://a"));
         assert_eq!(archive(false, "https://a"), archive(false, "https://b"));
-        let key = |seed: &str, path: &str| {
-            of(json!({ "seedSecretRef": seed, "keySource": "KMS", "kmsConfig": { "seedPath": path } }))
+
+        let kms = |secret: &str, path: &str| {
+            hash(json!({ "seedSecretRef": secret, "keySource": "KMS", "kmsConfig": { "seedPath": path } }))
         };
-        assert_ne!(key("seed", "/mnt/a"), key("seed", "/mnt/b"));
-        assert_eq!(key("seed", "/mnt/a"), key("other", "/mnt/a"));
-        let peers = |peers: [&str; 2]| of(json!({ "seedSecretRef": "seed", "knownPeers": peers }));
+        assert_ne!(kms("seed", "/mnt/a"), kms("seed", "/mnt/b"));
+        assert_eq!(kms("seed", "/mnt/a"), kms("other", "/mnt/a"));
+
+        let peers = |peers: [&str; 2]| hash(json!({ "seedSecretRef": "seed", "knownPeers": peers }));
         assert_eq!(peers(["a", "b"]), peers(["b", "a"]));
     }
 
+    fn storage(size: &str, policy: &str) -> Value {
+        json!({ "storage": { "size": size, "retentionPolicy": policy } })
+    }
+
     #[test]
-    fn the_spec_hash_of_a_server_changes_only_with_its_pod_or_volume() {
-        let hash = |json: &Value, more: &Value| {
-            let mut json = json.clone();
-            json_patch::merge(&mut json, more);
-            spec_hash(&spec(json))
-        };
-        let rpc = json!({
-            "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4", "sorobanConfig": {},
-        });
-        let horizon = json!({
-            "nodeType": "Horizon", "network": "testnet", "version": "23.0.0",
-            "horizonConfig": { "databaseSecretRef": "db" },
-        });
-        let storage = |size: &str, policy: &str| json!({ "storage": { "size": size, "retentionPolicy": policy } });
-        let none = json!({});
-        for (node, change) in [
-            (&rpc, json!({ "minAvailable": 1 })),
-            (&rpc, json!({ "replicas": 3 })),
-            (&rpc, json!({ "suspended": true })),
+    fn horizon_and_rpc_hash_changes_only_with_fields_that_affect_the_pod() {
+        for (spec, patch) in [
+            (rpc(), json!({ "minAvailable": 1 })),
+            (rpc(), json!({ "replicas": 3 })),
+            (rpc(), json!({ "suspended": true })),
             (
-                &rpc,
+                rpc(),
                 json!({ "sorobanConfig": { "enablePreflight": false, "maxEventsPerRequest": 10000 } }),
             ),
-            (&horizon, json!({ "maxUnavailable": "50%" })),
-            (&horizon, json!({ "image": "stellar/stellar-horizon" })),
-            (&rpc, json!({ "image": "stellar/stellar-rpc" })),
+            (rpc(), json!({ "image": "stellar/stellar-rpc" })),
+            (horizon(), json!({ "maxUnavailable": "50%" })),
+            (horizon(), json!({ "image": "stellar/stellar-horizon" })),
             (
-                &horizon,
+                horizon(),
                 json!({ "horizonConfig": { "ingestWorkers": 4, "enableIngest": true } }),
             ),
             (
-                &horizon,
+                horizon(),
                 json!({ "horizonConfig": { "databaseSecretKey": "DATABASE_URL" } }),
             ),
         ] {
-            assert_eq!(hash(node, &change), hash(node, &none), "{change}");
+            assert_eq!(hash_of(&spec), hash_of(&patched(spec, &patch)), "{patch}");
         }
-        for (node, change) in [
-            (&rpc, storage("1Gi", "Delete")),
-            (&rpc, json!({ "sorobanConfig": { "maxEventsPerRequest": 10 } })),
-            (&horizon, storage("1Gi", "Delete")),
-            (&horizon, json!({ "horizonConfig": { "enableIngest": false } })),
-            (&horizon, json!({ "horizonConfig": { "databaseSecretKey": "uri" } })),
-            (&horizon, json!({ "version": "24" })),
+
+        for (spec, patch) in [
+            (rpc(), storage("1Gi", "Delete")),
+            (rpc(), json!({ "sorobanConfig": { "maxEventsPerRequest": 10 } })),
+            (horizon(), storage("1Gi", "Delete")),
+            (horizon(), json!({ "horizonConfig": { "enableIngest": false } })),
+            (horizon(), json!({ "horizonConfig": { "databaseSecretKey": "uri" } })),
+            (horizon(), json!({ "version": "24" })),
         ] {
-            assert_ne!(hash(node, &change), hash(node, &none), "{change}");
+            assert_ne!(hash_of(&spec), hash_of(&patched(spec, &patch)), "{patch}");
         }
-        let (small, large) = (storage("1Gi", "Delete"), storage("2Gi", "Retain"));
-        assert_eq!(
-            hash(&rpc, &small),
-            hash(&rpc, &large),
-            "the claim grows beneath the pod"
-        );
-        assert_ne!(hash(&horizon, &small), hash(&horizon, &large), "each pod has its own");
+    }
+
+    #[test]
+    fn larger_storage_changes_hash_of_horizon_but_not_of_rpc() {
+        let small = |spec| hash_of(&patched(spec, &storage("1Gi", "Delete")));
+        let large = |spec| hash_of(&patched(spec, &storage("2Gi", "Retain")));
+
+        assert_eq!(small(rpc()), large(rpc()), "the PVC grows while the pod runs");
+        assert_ne!(small(horizon()), large(horizon()), "each pod has its own volume");
     }
 }

@@ -27,11 +27,11 @@ enum State {
     Halted,
     CatchingUp,
     CoreExited,
-    CoreSilent,
-    /// Another process has opened the core's port, and is silent.
-    NewCoreSilent,
-    CoreSilentWithoutDatabase,
-    ApiSilent,
+    CoreUnresponsive,
+    /// Another process has opened the core's port, and does not respond.
+    NewCoreUnresponsive,
+    CoreWaitingForDatabase,
+    ApiUnresponsive,
     ApiExited,
 }
 
@@ -59,15 +59,17 @@ impl Container {
             State::Halted => (0, 0, info("Joining SCP", 600)),
             State::CatchingUp => (0, 0, info("Catching up", 600)),
             State::CoreExited => (0, REFUSED, String::new()),
-            State::CoreSilent | State::NewCoreSilent | State::CoreSilentWithoutDatabase => (0, TIMEOUT, String::new()),
-            State::ApiSilent => (TIMEOUT, 0, info("Synced!", 3)),
+            State::CoreUnresponsive | State::NewCoreUnresponsive | State::CoreWaitingForDatabase => {
+                (0, TIMEOUT, String::new())
+            }
+            State::ApiUnresponsive => (TIMEOUT, 0, info("Synced!", 3)),
             State::ApiExited => (REFUSED, 0, info("Synced!", 3)),
         };
         let offers_exit = match state {
-            State::CoreSilentWithoutDatabase => HTTP_ERROR,
+            State::CoreWaitingForDatabase => HTTP_ERROR,
             _ => 0,
         };
-        if let State::NewCoreSilent = state {
+        if let State::NewCoreUnresponsive = state {
             self.core_socket = TcpListener::bind("127.0.0.1:0").unwrap();
         }
 
@@ -92,18 +94,23 @@ impl Container {
 }
 
 #[test]
-fn silent_core_fails_the_probe_only_if_the_same_process_was_in_sync() {
+fn unresponsive_core_fails_probe_only_if_same_process_was_in_sync() {
     use State::*;
 
     for (case, earlier, last, passes) in [
-        ("hang", &[Synced][..], CoreSilent, false),
-        ("hang after a catch-up", &[CatchingUp, Synced], CoreSilent, false),
-        ("hang during a halt", &[Synced, Halted], CoreSilent, false),
-        ("start", &[CoreExited], CoreSilent, true),
-        ("first catch-up", &[CatchingUp], CoreSilent, true),
-        ("later catch-up", &[Synced, CatchingUp], CoreSilent, true),
-        ("restart", &[Synced], NewCoreSilent, true),
-        ("restart with an old ledger", &[SyncedAtOldLedger], CoreSilent, true),
+        ("hang", &[Synced][..], CoreUnresponsive, false),
+        ("hang after a catch-up", &[CatchingUp, Synced], CoreUnresponsive, false),
+        ("hang during a halt", &[Synced, Halted], CoreUnresponsive, false),
+        ("start", &[CoreExited], CoreUnresponsive, true),
+        ("first catch-up", &[CatchingUp], CoreUnresponsive, true),
+        ("later catch-up", &[Synced, CatchingUp], CoreUnresponsive, true),
+        ("restart", &[Synced], NewCoreUnresponsive, true),
+        (
+            "restart with an old ledger",
+            &[SyncedAtOldLedger],
+            CoreUnresponsive,
+            true,
+        ),
         ("halt", &[Synced], Halted, true),
     ] {
         for server in [Server::Rpc, Server::IngestingHorizon] {
@@ -119,20 +126,20 @@ fn silent_core_fails_the_probe_only_if_the_same_process_was_in_sync() {
 }
 
 #[test]
-fn core_that_waits_for_horizons_database_passes() {
+fn probe_passes_while_core_waits_for_horizon_database() {
     let mut container = Container::new(Server::IngestingHorizon);
     container.probe(State::Synced);
 
-    assert!(container.probe(State::CoreSilentWithoutDatabase));
+    assert!(container.probe(State::CoreWaitingForDatabase));
 }
 
 #[test]
-fn api_must_respond() {
+fn probe_fails_when_api_hangs_or_has_exited() {
     for server in [Server::Rpc, Server::IngestingHorizon, Server::HorizonWithoutCore] {
         let mut container = Container::new(server);
 
         assert!(container.probe(State::Synced), "{server:?}");
-        assert!(!container.probe(State::ApiSilent), "{server:?}");
+        assert!(!container.probe(State::ApiUnresponsive), "{server:?}");
         assert!(!container.probe(State::ApiExited), "{server:?}");
     }
 }

@@ -368,61 +368,76 @@ mod tests {
         .unwrap()
     }
 
-    #[test]
-    fn only_owner_and_labels_of_a_stateful_set_are_taken_over() {
-        let node = validator();
-        let own = json!(node.controller_owner_ref(&()).unwrap());
-        let owner = |kind: &str, controller: bool| json!({ "apiVersion": "v1", "kind": kind, "name": "a", "uid": kind, "controller": controller });
-        let of = |owners: &[&Value], labels: &Value| {
-            let metadata = json!({ "name": "validator-1", "labels": labels, "ownerReferences": owners });
-            let stored: StatefulSet = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
-            belonging(&stored, &node)
-        };
-        let labels = object_labels("validator-1", labels::VALIDATOR);
-        assert_eq!(of(&[&own], &labels), Ok(None));
-        let theirs = json!({ labels::MANAGED_BY: labels::OPERATOR, "team": "a" });
-        let taken = of(&[&owner("Chart", false)], &theirs).unwrap().unwrap();
-        assert_eq!(taken["labels"], labels, "others' labels are not touched");
-        let kinds: Vec<&Value> = taken["ownerReferences"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|owner| &owner["kind"])
-            .collect();
-        assert_eq!(kinds, ["Chart", "StellarNode"]);
-        assert!(of(&[&own], &theirs).unwrap().is_some());
-        assert!(of(&[], &labels).unwrap().is_some());
-        assert_eq!(
-            of(&[&owner("Fleet", true)], &labels),
-            Err(OtherOwner {
-                kind: "Fleet".to_owned(),
-                name: "a".to_owned()
-            })
-        );
+    fn owner(kind: &str, is_controller: bool) -> Value {
+        json!({ "apiVersion": "v1", "kind": kind, "name": "a", "uid": kind, "controller": is_controller })
+    }
+
+    fn stateful_set(owners: &[&Value], labels: &Value) -> StatefulSet {
+        let metadata = json!({ "name": "validator-1", "labels": labels, "ownerReferences": owners });
+        serde_json::from_value(json!({ "metadata": metadata })).unwrap()
+    }
+
+    /// Returns the metadata with which the validator adopts a StatefulSet that has these owners and labels.
+    fn adoption_patch(owners: &[&Value], labels: &Value) -> Result<Option<Value>, OtherOwner> {
+        belonging(&stateful_set(owners, labels), &validator())
     }
 
     #[test]
-    fn a_stateful_set_is_convertible_if_no_other_stellar_core_stays_in_it() {
-        let node = validator();
-        let stored = |change: &Value| {
+    fn adoption_adds_missing_owner_and_labels_and_keeps_other_owners() {
+        let node_owner = json!(validator().controller_owner_ref(&()).unwrap());
+        let all_labels = object_labels("validator-1", labels::VALIDATOR);
+        let some_labels = json!({ labels::MANAGED_BY: labels::OPERATOR, "team": "a" });
+
+        assert_eq!(adoption_patch(&[&node_owner], &all_labels), Ok(None));
+        assert!(adoption_patch(&[&node_owner], &some_labels).unwrap().is_some());
+        assert!(adoption_patch(&[], &all_labels).unwrap().is_some());
+
+        let patch = adoption_patch(&[&owner("Chart", false)], &some_labels)
+            .unwrap()
+            .unwrap();
+        assert_eq!(patch["labels"], all_labels, "the patch has only the operator's labels");
+        let owners = patch["ownerReferences"].as_array().unwrap();
+        let kinds: Vec<&Value> = owners.iter().map(|owner| &owner["kind"]).collect();
+        assert_eq!(kinds, ["Chart", "StellarNode"]);
+    }
+
+    #[test]
+    fn adoption_fails_when_stateful_set_has_another_controller() {
+        let labels = object_labels("validator-1", labels::VALIDATOR);
+
+        let result = adoption_patch(&[&owner("Fleet", true)], &labels);
+
+        let expected = OtherOwner {
+            kind: "Fleet".to_owned(),
+            name: "a".to_owned(),
+        };
+        assert_eq!(result, Err(expected));
+    }
+
+    #[test]
+    fn stateful_set_is_convertible_only_if_owner_selector_and_names_fit() {
+        let other_controller = json!({ "metadata": { "ownerReferences": [owner("Fleet", true)] } });
+        let other_selector = json!({ "spec": { "selector": { "matchLabels": { "app": "stellar" } } } });
+        let other_pvc = json!({ "spec": { "volumeClaimTemplates": [{ "metadata": { "name": "core" } }] } });
+        let other_container = json!({ "spec": { "template": { "spec": { "containers": [{ "name": "core" }] } } } });
+
+        for (case, patch, expected) in [
+            ("everything fits", json!({}), true),
+            ("another controller", other_controller, false),
+            ("another selector", other_selector, false),
+            ("another PVC template name", other_pvc, false),
+            ("another container name", other_container, false),
+        ] {
             let mut set = json!({ "metadata": { "name": "validator-1" }, "spec": {
                 "serviceName": "s",
                 "selector": { "matchLabels": { labels::INSTANCE: "validator-1" } },
                 "template": { "spec": { "containers": [{ "name": "stellar-core" }, { "name": "exporter" }] } },
                 "volumeClaimTemplates": [{ "metadata": { "name": "data" } }],
             } });
-            json_patch::merge(&mut set, change);
-            is_convertible(&serde_json::from_value(set).unwrap(), &node)
-        };
-        assert!(stored(&json!({})));
-        let owner = json!({ "apiVersion": "v1", "kind": "Fleet", "name": "a", "uid": "2", "controller": true });
-        for change in [
-            json!({ "metadata": { "ownerReferences": [owner] } }),
-            json!({ "spec": { "selector": { "matchLabels": { "app": "stellar" } } } }),
-            json!({ "spec": { "volumeClaimTemplates": [{ "metadata": { "name": "core" } }] } }),
-            json!({ "spec": { "template": { "spec": { "containers": [{ "name": "core" }] } } } }),
-        ] {
-            assert!(!stored(&change), "{change}");
+            json_patch::merge(&mut set, &patch);
+            let set = serde_json::from_value(set).unwrap();
+
+            assert_eq!(is_convertible(&set, &validator()), expected, "{case}");
         }
     }
 }

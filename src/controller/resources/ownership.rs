@@ -165,28 +165,35 @@ mod tests {
 
     use super::*;
 
+    fn owner(uid: &str, is_controller: bool) -> Value {
+        json!({
+            "apiVersion": labels::API_VERSION, "kind": labels::KIND, "name": "x", "uid": uid,
+            "controller": is_controller,
+        })
+    }
+
     #[test]
-    fn an_object_of_ours_that_another_node_controls_is_the_other_nodes() {
-        let service = |owners: &Value| {
-            let metadata = json!({ "name": "x-headless", "ownerReferences": owners });
-            serde_json::from_value::<Service>(json!({ "metadata": metadata })).unwrap()
-        };
-        let owner = |uid: &str, controls: bool| json!({ "apiVersion": labels::API_VERSION, "kind": labels::KIND, "name": "x", "uid": uid, "controller": controls });
-        let desired = json!({ "metadata": { "ownerReferences": [owner("1", true)] } });
-        for (owners, is_ours) in [
-            (json!([]), true),
-            (json!([owner("1", true)]), true),
-            (json!([owner("2", false), owner("1", true)]), true),
-            (json!([owner("2", true)]), false),
-            (json!([owner("2", true), owner("1", false)]), false),
+    fn check_owner_fails_only_when_another_node_controls_the_object() {
+        let controller = |uid| owner(uid, true);
+        let co_owner = |uid| owner(uid, false);
+        let desired = json!({ "metadata": { "ownerReferences": [controller("1")] } });
+
+        for (case, owners, is_ok) in [
+            ("no owner", vec![], true),
+            ("controlled by this node", vec![controller("1")], true),
+            ("another node co-owns", vec![co_owner("2"), controller("1")], true),
+            ("controlled by another node", vec![controller("2")], false),
+            ("this node only co-owns", vec![controller("2"), co_owner("1")], false),
         ] {
-            let checked = check_owner(&service(&owners), &desired);
-            assert_eq!(checked.is_ok(), is_ours, "{owners}");
-            assert!(
-                checked
-                    .err()
-                    .is_none_or(|error| error.to_string().contains("Service x-headless belongs to"))
-            );
+            let metadata = json!({ "name": "x-headless", "ownerReferences": owners });
+            let service: Service = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
+
+            let result = check_owner(&service, &desired);
+
+            assert_eq!(result.is_ok(), is_ok, "{case}");
+            if let Err(error) = result {
+                assert!(error.to_string().contains("Service x-headless belongs to"), "{case}");
+            }
         }
     }
 }

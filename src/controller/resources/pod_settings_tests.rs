@@ -1,11 +1,13 @@
-//! Tests: the effect of pod settings on the objects of each type of node.
+//! Tests how the pod and storage settings of a spec affect the objects of each node type.
 
+use crate::admission::context::NoContext;
+use crate::admission::fixtures::validate;
 use crate::controller::model::options::PodSecurity;
 use crate::controller::resources::pod_settings::*;
 use crate::controller::resources::{BuildSettings, ClaimStep, build, horizon_rpc, spec_hash};
 use crate::crd::StellarNode;
 
-fn node(node_type: &str, more: &Value) -> StellarNode {
+fn node(node_type: &str, spec: &Value) -> StellarNode {
     let (block, config) = match node_type {
         "Validator" => ("validatorConfig", json!({ "seedSecretRef": "seed" })),
         "Horizon" => ("horizonConfig", json!({ "databaseSecretRef": "db" })),
@@ -18,17 +20,17 @@ fn node(node_type: &str, more: &Value) -> StellarNode {
         "spec": { "nodeType": node_type, "network": "testnet", "version": "26.0.1" },
     });
     node["spec"][block] = config;
-    json_patch::merge(&mut node["spec"], more);
+    json_patch::merge(&mut node["spec"], spec);
     serde_json::from_value(node).unwrap()
 }
 
-/// The StatefulSet or the Deployment.
-fn workload(node_type: &str, more: &Value) -> Value {
-    workload_on(PodSecurity::Fixed, node_type, more)
+/// Returns the node's StatefulSet or Deployment.
+fn workload(node_type: &str, spec: &Value) -> Value {
+    workload_with_security(PodSecurity::Fixed, node_type, spec)
 }
 
-fn workload_on(security: PodSecurity, node_type: &str, more: &Value) -> Value {
-    let node = node(node_type, more);
+fn workload_with_security(security: PodSecurity, node_type: &str, spec: &Value) -> Value {
+    let node = node(node_type, spec);
     if node_type == "Validator" {
         let settings = BuildSettings {
             operator_image: "operator:1".to_owned(),
@@ -41,21 +43,32 @@ fn workload_on(security: PodSecurity, node_type: &str, more: &Value) -> Value {
     }
 }
 
-const TYPES: [&str; 3] = ["Validator", "Horizon", "SorobanRpc"];
+fn find_by_name<'a>(list: &'a Value, name: &str) -> &'a Value {
+    list.as_array()
+        .unwrap()
+        .iter()
+        .find(|item| item["name"] == name)
+        .expect(name)
+}
+
+const NODE_TYPES: [&str; 3] = ["Validator", "Horizon", "SorobanRpc"];
 
 #[test]
-fn a_platform_can_choose_the_users_of_the_pods() {
-    for node_type in TYPES {
+fn platform_pod_security_omits_user_and_group_ids() {
+    for node_type in NODE_TYPES {
         let context = |security| {
-            let workload = workload_on(security, node_type, &json!({}));
+            let workload = workload_with_security(security, node_type, &json!({}));
             workload["spec"]["template"]["spec"]["securityContext"].clone()
         };
+
         let fixed = context(PodSecurity::Fixed);
         let platform = context(PodSecurity::Platform);
+
         for field in ["runAsUser", "runAsGroup", "fsGroup"] {
-            assert!(fixed[field].is_number() && platform[field].is_null(), "{field}");
+            assert!(fixed[field].is_number(), "{node_type} {field}");
+            assert!(platform[field].is_null(), "{node_type} {field}");
         }
-        assert_eq!(platform["runAsNonRoot"], true);
+        assert_eq!(platform["runAsNonRoot"], true, "{node_type}");
     }
 }
 
@@ -83,14 +96,15 @@ fn all_settings() -> Value {
 }
 
 #[test]
-fn all_settings_reach_the_pods_of_every_type_unchanged() {
-    for node_type in TYPES {
-        let mut given = all_settings();
-        // With Stellar's own, the affinity gets a preference for amd64.
-        given["image"] = json!("example.org/own");
-        let workload = workload(node_type, &given);
-        let template = &workload["spec"]["template"];
-        let pod = &template["spec"];
+fn all_pod_settings_reach_the_pod_of_every_node_type_unchanged() {
+    let mut spec = all_settings();
+    // With SDF's images, the operator would add a preference for amd64 to the affinity.
+    spec["image"] = json!("example.org/own");
+
+    for node_type in NODE_TYPES {
+        let workload = workload(node_type, &spec);
+
+        let pod = &workload["spec"]["template"]["spec"];
         for field in [
             "nodeSelector",
             "tolerations",
@@ -100,157 +114,159 @@ fn all_settings_reach_the_pods_of_every_type_unchanged() {
             "imagePullSecrets",
             "serviceAccountName",
         ] {
-            assert_eq!(pod[field], given[field], "{node_type} {field}");
+            assert_eq!(pod[field], spec[field], "{node_type} {field}");
         }
-        assert_eq!(template["metadata"]["labels"]["team"], "a");
-        assert_eq!(template["metadata"]["labels"]["app.kubernetes.io/instance"], "node");
-        assert_eq!(template["metadata"]["annotations"]["note"], "b");
-        assert!(workload["metadata"]["labels"].get("team").is_none(), "the pods' alone");
-        assert!(
-            workload["spec"]["selector"]["matchLabels"].get("team").is_none(),
-            "it never changes"
-        );
+        assert_eq!(pod["automountServiceAccountToken"], false, "{node_type}");
+        assert_eq!(pod["containers"].as_array().unwrap().len(), 2, "{node_type}");
+        assert_eq!(pod["containers"][1], spec["sidecars"][0], "{node_type}");
+
         let main = &pod["containers"][0];
-        assert!(main["env"].as_array().unwrap().contains(&given["env"][0]), "{main}");
-        assert_eq!(main["livenessProbe"], given["probes"]["liveness"]);
-        assert_eq!(main["readinessProbe"], given["probes"]["readiness"]);
-        assert_eq!(main["startupProbe"], given["probes"]["startup"]);
-        assert_eq!(pod["containers"][1], given["sidecars"][0]);
-        assert_eq!(pod["containers"].as_array().unwrap().len(), 2);
-        assert_eq!(pod["automountServiceAccountToken"], false);
+        assert!(main["env"].as_array().unwrap().contains(&spec["env"][0]), "{main}");
+        assert_eq!(main["livenessProbe"], spec["probes"]["liveness"], "{node_type}");
+        assert_eq!(main["readinessProbe"], spec["probes"]["readiness"], "{node_type}");
+        assert_eq!(main["startupProbe"], spec["probes"]["startup"], "{node_type}");
+
+        // The labels go on the pods, but not on the workload or in its immutable selector.
+        let metadata = &workload["spec"]["template"]["metadata"];
+        assert_eq!(metadata["labels"]["team"], "a", "{node_type}");
+        assert_eq!(metadata["labels"]["app.kubernetes.io/instance"], "node", "{node_type}");
+        assert_eq!(metadata["annotations"]["note"], "b", "{node_type}");
+        assert_eq!(workload["metadata"]["labels"].get("team"), None, "{node_type}");
+        let selector = &workload["spec"]["selector"]["matchLabels"];
+        assert_eq!(selector.get("team"), None, "{node_type}");
     }
 }
 
 #[test]
-fn absent_and_empty_settings_change_nothing() {
+fn empty_settings_build_the_same_workload_as_absent_settings() {
     let empty = json!({
         "tolerations": [], "topologySpreadConstraints": [], "imagePullSecrets": [], "env": [], "sidecars": [],
         "podLabels": {}, "nodeSelector": {}, "probes": {}, "podAnnotations": {},
         "storage": { "size": "1Gi", "mode": "PersistentVolume" },
     });
-    for node_type in TYPES {
+
+    for node_type in NODE_TYPES {
         let plain = workload(node_type, &json!({ "storage": { "size": "1Gi" } }));
-        let mut other = workload(node_type, &empty);
-        let pod = other["spec"]["template"]["spec"].as_object_mut().unwrap();
-        assert_eq!(pod.remove("nodeSelector"), Some(json!({})));
-        assert_eq!(other, plain, "{node_type}");
+        let mut with_empty = workload(node_type, &empty);
+
+        let pod = with_empty["spec"]["template"]["spec"].as_object_mut().unwrap();
+        assert_eq!(pod.remove("nodeSelector"), Some(json!({})), "{node_type}");
+        assert_eq!(with_empty, plain, "{node_type}");
     }
 }
 
 #[test]
-fn each_field_changes_the_hash_of_a_spec() {
-    for node_type in TYPES {
-        let hash = |more: &Value| spec_hash(&node(node_type, more).spec);
-        let mut seen = vec![hash(&json!({}))];
-        for (field, value) in all_settings().as_object().unwrap() {
-            seen.push(hash(&json!({ field: value })));
-        }
-        // False and empty values count here.
-        seen.push(hash(&json!({ "affinity": {} })));
-        for context in [json!({}), json!({ "privileged": false })] {
-            let sidecar = json!({ "name": "a", "image": "a", "securityContext": context });
-            seen.push(hash(&json!({ "sidecars": [sidecar] })));
-        }
-        let count = seen.len();
-        seen.sort();
-        seen.dedup();
-        assert_eq!(seen.len(), count, "{node_type}");
-        assert_eq!(
-            hash(&json!({ "affinity": null, "probes": {}, "nodeSelector": {} })),
-            hash(&json!({}))
-        );
+fn each_pod_setting_gives_a_distinct_spec_hash() {
+    let mut specs = vec![json!({})];
+    for (field, value) in all_settings().as_object().unwrap() {
+        specs.push(json!({ field: value }));
+    }
+    // In these fields, even empty and false values have an effect.
+    specs.push(json!({ "affinity": {} }));
+    for context in [json!({}), json!({ "privileged": false })] {
+        specs.push(json!({ "sidecars": [{ "name": "a", "image": "a", "securityContext": context }] }));
+    }
+
+    for node_type in NODE_TYPES {
+        let hash = |spec: &Value| spec_hash(&node(node_type, spec).spec);
+
+        let hashes: std::collections::BTreeSet<_> = specs.iter().map(hash).collect();
+
+        assert_eq!(hashes.len(), specs.len(), "{node_type}");
+        let without_effect = json!({ "affinity": null, "probes": {}, "nodeSelector": {} });
+        assert_eq!(hash(&without_effect), hash(&json!({})), "{node_type}");
     }
 }
 
-/// The hashes of a version without these fields: other values would restart every node.
+/// A different hash would restart every node when the operator is upgraded.
 #[test]
-fn a_spec_without_settings_keeps_its_hash() {
-    for (node_type, more, expected) in [
-        ("Validator", json!({}), "5db9281652fe178f"),
-        (
-            "Validator",
-            json!({ "podAnnotations": { "a": "b" }, "storage": { "size": "1Gi" } }),
-            "f32d3de077468ec9",
-        ),
-        ("Horizon", json!({}), "f21ef513c10d9e6a"),
-        (
-            "Horizon",
-            json!({ "podAnnotations": { "a": "b" }, "storage": { "size": "1Gi" } }),
-            "445dad9054994416",
-        ),
-        ("SorobanRpc", json!({}), "8530b65d6691a14d"),
-        (
-            "SorobanRpc",
-            json!({ "podAnnotations": { "a": "b" }, "storage": { "size": "1Gi" } }),
-            "0f201ab3583139d7",
-        ),
+fn spec_without_newer_pod_settings_keeps_hash_of_earlier_releases() {
+    let minimal = json!({});
+    let older_fields = json!({ "podAnnotations": { "a": "b" }, "storage": { "size": "1Gi" } });
+
+    for (node_type, spec, expected) in [
+        ("Validator", &minimal, "5db9281652fe178f"),
+        ("Validator", &older_fields, "f32d3de077468ec9"),
+        ("Horizon", &minimal, "f21ef513c10d9e6a"),
+        ("Horizon", &older_fields, "445dad9054994416"),
+        ("SorobanRpc", &minimal, "8530b65d6691a14d"),
+        ("SorobanRpc", &older_fields, "0f201ab3583139d7"),
     ] {
-        let spec = node(node_type, &more).spec;
-        assert_eq!(spec_hash(&spec), expected, "{node_type} {more}");
+        assert_eq!(spec_hash(&node(node_type, spec).spec), expected, "{node_type} {spec}");
     }
 }
 
+fn empty_dir_storage(size: &str) -> Value {
+    json!({ "storage": { "mode": "EmptyDir", "size": size } })
+}
+
+fn rpc_pvc(spec: &Value) -> Option<Value> {
+    let objects = horizon_rpc::build(&node("SorobanRpc", spec), PodSecurity::Fixed).unwrap();
+    objects.claim
+}
+
 #[test]
-fn storage_in_the_pod() {
-    let in_pod = json!({ "storage": { "mode": "EmptyDir", "size": "1Gi" } });
-    let data = json!({ "name": "data", "emptyDir": {} });
-    for node_type in TYPES {
-        let workload = workload(node_type, &in_pod);
+fn empty_dir_storage_mode_replaces_the_pvc() {
+    for node_type in NODE_TYPES {
+        let workload = workload(node_type, &empty_dir_storage("1Gi"));
+
         let volumes = workload["spec"]["template"]["spec"]["volumes"].as_array().unwrap();
-        let found: Vec<&Value> = volumes.iter().filter(|volume| volume["name"] == "data").collect();
-        assert_eq!(found, [&data], "{node_type}");
-        assert!(workload["spec"].get("volumeClaimTemplates").is_none());
-        let larger = json!({ "storage": { "mode": "EmptyDir", "size": "2Gi" } });
-        let hash = |more: &Value| spec_hash(&node(node_type, more).spec);
-        assert_eq!(hash(&in_pod), hash(&larger), "{node_type}");
+        let data: Vec<&Value> = volumes.iter().filter(|volume| volume["name"] == "data").collect();
+        assert_eq!(data, [&json!({ "name": "data", "emptyDir": {} })], "{node_type}");
+        assert!(workload["spec"].get("volumeClaimTemplates").is_none(), "{node_type}");
+    }
+    assert_eq!(rpc_pvc(&empty_dir_storage("1Gi")), None);
+}
+
+#[test]
+fn spec_hash_depends_on_empty_dir_mode_but_not_on_its_size() {
+    for node_type in NODE_TYPES {
+        let hash = |spec: &Value| spec_hash(&node(node_type, spec).spec);
+        let empty_dir = hash(&empty_dir_storage("1Gi"));
+
+        assert_eq!(empty_dir, hash(&empty_dir_storage("2Gi")), "{node_type}");
         if node_type != "SorobanRpc" {
-            assert_ne!(
-                hash(&in_pod),
-                hash(&json!({ "storage": { "size": "1Gi" } })),
-                "{node_type}"
-            );
+            assert_ne!(empty_dir, hash(&json!({ "storage": { "size": "1Gi" } })), "{node_type}");
         }
     }
-    assert_eq!(
-        horizon_rpc::build(&node("SorobanRpc", &in_pod), PodSecurity::Fixed)
-            .unwrap()
-            .claim,
-        None
-    );
 }
 
 #[test]
-fn annotations_of_the_claim() {
-    let storage = json!({ "storage": { "size": "1Gi", "annotations": { "snapshot": "daily" } } });
+fn storage_annotations_reach_the_pvc_of_every_node_type() {
     let annotations = json!({ "snapshot": "daily" });
-    let set = workload("Validator", &storage);
-    assert_eq!(
-        set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"],
-        annotations
-    );
-    let horizon = workload("Horizon", &storage);
-    let place = "/spec/template/spec/volumes/0/ephemeral/volumeClaimTemplate/metadata/annotations";
-    assert_eq!(horizon.pointer(place), Some(&annotations));
-    let claim = horizon_rpc::build(&node("SorobanRpc", &storage), PodSecurity::Fixed)
-        .unwrap()
-        .claim
-        .unwrap();
-    assert_eq!(claim["metadata"]["annotations"], annotations);
-    let mut stored = claim.clone();
-    let step = |stored: &Value| {
-        let stored = serde_json::from_value(stored.clone()).unwrap();
-        ClaimStep::of(&stored, &claim, "uid-1")
-    };
-    assert_eq!(step(&stored), ClaimStep::None);
-    stored["metadata"]["annotations"] = json!({ "snapshot": "never", "pv.kubernetes.io/bound-by-controller": "yes" });
-    assert_eq!(step(&stored), ClaimStep::Update(claim.clone()));
+    let spec = json!({ "storage": { "size": "1Gi", "annotations": annotations } });
+
+    let validator = workload("Validator", &spec);
+    let horizon = workload("Horizon", &spec);
+
+    let horizon_volume = &horizon["spec"]["template"]["spec"]["volumes"][0];
+    for (node_type, pvc) in [
+        ("Validator", &validator["spec"]["volumeClaimTemplates"][0]),
+        ("Horizon", &horizon_volume["ephemeral"]["volumeClaimTemplate"]),
+        ("SorobanRpc", &rpc_pvc(&spec).unwrap()),
+    ] {
+        assert_eq!(pvc["metadata"]["annotations"], annotations, "{node_type}");
+    }
 }
 
 #[test]
-fn the_database_and_how_peers_are_written_reach_render_config_alone() {
+fn rpc_pvc_is_updated_when_its_annotation_differs_from_the_spec() {
+    let desired = rpc_pvc(&json!({ "storage": { "size": "1Gi", "annotations": { "snapshot": "daily" } } })).unwrap();
+    let step = |stored: Value| ClaimStep::of(&serde_json::from_value(stored).unwrap(), &desired, "uid-1");
+    let mut edited = desired.clone();
+    edited["metadata"]["annotations"] = json!({ "snapshot": "never", "pv.kubernetes.io/bound-by-controller": "yes" });
+
+    assert_eq!(step(desired.clone()), ClaimStep::None);
+    assert_eq!(step(edited), ClaimStep::Update(desired.clone()));
+}
+
+#[test]
+fn database_secret_and_peers_as_are_passed_only_to_render_config() {
     let reference = json!({ "name": "db", "key": "url" });
-    let more = json!({ "validatorConfig": { "database": { "secretKeyRef": reference }, "peersAs": "Preferred" } });
-    let set = workload("Validator", &more);
+    let spec = json!({ "validatorConfig": { "database": { "secretKeyRef": reference }, "peersAs": "Preferred" } });
+
+    let set = workload("Validator", &spec);
+
     let pod = &set["spec"]["template"]["spec"];
     let render = &pod["initContainers"][0];
     let variable = json!({ "name": "STELLAR_CORE_DATABASE", "valueFrom": { "secretKeyRef": reference } });
@@ -262,80 +278,73 @@ fn the_database_and_how_peers_are_written_reach_render_config_alone() {
         .filter_map(Value::as_str)
         .collect();
     assert!(
-        args.windows(2).any(|two| two == ["--peers-as", "Preferred"]),
+        args.windows(2).any(|pair| pair == ["--peers-as", "Preferred"]),
         "{args:?}"
     );
     assert_eq!(set.to_string().matches("STELLAR_CORE_DATABASE").count(), 1);
+
     let known = json!({ "validatorConfig": { "peersAs": "Known" } });
     assert_eq!(workload("Validator", &known), workload("Validator", &json!({})));
 }
 
-/// A name that the webhook accepted would appear twice.
+/// A variable that the webhook accepted would appear twice in the container.
 #[test]
-fn every_variable_that_the_operator_sets_is_refused_to_the_user_or_replaced() {
-    for node_type in ["Horizon", "SorobanRpc"] {
-        let block = if node_type == "Horizon" {
-            "horizonConfig"
-        } else {
-            "sorobanConfig"
-        };
-        let mut all = json!({ block: { "stellarCoreUrl": "http://a" } });
-        if node_type == "SorobanRpc" {
-            all[block]["maxEventsPerRequest"] = json!(50);
-        }
-        let deployment = workload(node_type, &all);
+fn user_cannot_set_variables_of_the_operator_except_friendbot_url() {
+    let horizon = json!({ "horizonConfig": { "stellarCoreUrl": "http://a" } });
+    let rpc = json!({ "sorobanConfig": { "stellarCoreUrl": "http://a", "maxEventsPerRequest": 50 } });
+
+    for (node_type, spec) in [("Horizon", horizon), ("SorobanRpc", rpc)] {
+        let deployment = workload(node_type, &spec);
         let env = deployment.pointer("/spec/template/spec/containers/0/env").unwrap();
         for variable in env.as_array().unwrap() {
-            let mut object = json!(node(node_type, &all));
-            object["spec"]["env"] = json!([{ "name": variable["name"], "value": "x" }]);
-            let verdict = crate::admission::fixtures::validate(&object, None, &crate::admission::context::NoContext);
-            if (node_type, &variable["name"]) == ("Horizon", &json!("FRIENDBOT_URL")) {
-                let mut given = all.clone();
-                given["env"] = object["spec"]["env"].clone();
-                assert!(
-                    verdict.passes() && workload(node_type, &given).to_string().matches("FRIENDBOT_URL").count() == 1
-                );
-                continue;
+            let name = variable["name"].as_str().unwrap();
+            let mut spec = spec.clone();
+            spec["env"] = json!([{ "name": name, "value": "x" }]);
+
+            let verdict = validate(&json!(node(node_type, &spec)), None, &NoContext);
+
+            if node_type == "Horizon" && name == "FRIENDBOT_URL" {
+                assert!(verdict.passes(), "{verdict:?}");
+                assert_eq!(workload(node_type, &spec).to_string().matches(name).count(), 1);
+            } else {
+                assert_eq!(verdict.errors.len(), 1, "{node_type} {name}: {verdict:?}");
+                assert_eq!(verdict.errors[0].field, "spec.env[0].name", "{node_type} {name}");
             }
-            assert_eq!(verdict.errors.len(), 1, "{variable}: {verdict:?}");
-            assert_eq!(verdict.errors[0].field, "spec.env[0].name");
         }
     }
 }
 
 #[test]
 fn render_config_gets_the_name_of_its_pod() {
-    let built = workload("Validator", &json!({}));
-    let init = built["spec"]["template"]["spec"]["initContainers"].as_array().unwrap();
-    let render = init
-        .iter()
-        .find(|one| one["name"] == crate::labels::RENDER_CONTAINER)
-        .unwrap();
-    let env = render["env"].as_array().unwrap();
-    let name = env.iter().find(|one| one["name"] == "POD_NAME").unwrap();
-    assert_eq!(name["valueFrom"]["fieldRef"]["fieldPath"], "metadata.name");
+    let set = workload("Validator", &json!({}));
+
+    let render = find_by_name(
+        &set["spec"]["template"]["spec"]["initContainers"],
+        crate::labels::RENDER_CONTAINER,
+    );
+    let variable = find_by_name(&render["env"], "POD_NAME");
+    assert_eq!(variable["valueFrom"]["fieldRef"]["fieldPath"], "metadata.name");
 }
 
 #[test]
-fn the_commands_of_archives_get_a_writable_home_and_the_environment() {
-    let (role, home) = (
-        json!({ "name": "AWS_REGION", "value": "r" }),
-        |path: &str| json!({ "name": "HOME", "value": path }),
-    );
-    let commands = json!({ "publish": "Commands", "commands": { "get": "get {0} {1}", "put": "put {0} {1}" } });
-    for (given, expected) in [
-        (json!([role]), json!([home("/tmp"), role])),
-        (json!([home("/data")]), json!([home("/data")])),
+fn containers_that_run_archive_commands_get_user_env_and_writable_home() {
+    let region = json!({ "name": "AWS_REGION", "value": "r" });
+    let home = |path: &str| json!({ "name": "HOME", "value": path });
+    let history = json!({ "publish": "Commands", "commands": { "get": "get {0} {1}", "put": "put {0} {1}" } });
+
+    for (case, env, expected) in [
+        ("default HOME", json!([region]), json!([home("/tmp"), region])),
+        ("user's HOME", json!([home("/data")]), json!([home("/data")])),
     ] {
-        let set = workload(
-            "Validator",
-            &json!({ "env": given, "validatorConfig": { "history": commands } }),
-        );
+        let spec = json!({ "env": env, "validatorConfig": { "history": history } });
+
+        let set = workload("Validator", &spec);
+
         let pod = &set["spec"]["template"]["spec"];
         assert_eq!(pod["initContainers"][1]["name"], crate::labels::NEW_DB_CONTAINER);
-        assert_eq!(pod["initContainers"][1]["env"], expected);
-        let mut main = pod["containers"][0]["env"].as_array().unwrap().clone();
-        main.retain(|variable| variable["name"] != crate::labels::KNOWN_PEERS);
-        assert_eq!(json!(main), expected);
+        assert_eq!(pod["initContainers"][1]["env"], expected, "{case}");
+        let mut core_env = pod["containers"][0]["env"].as_array().unwrap().clone();
+        core_env.retain(|variable| variable["name"] != crate::labels::KNOWN_PEERS);
+        assert_eq!(json!(core_env), expected, "{case}");
     }
 }

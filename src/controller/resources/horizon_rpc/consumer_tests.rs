@@ -1,40 +1,37 @@
+//! Tests the settings that a Horizon or RPC node derives from the validators of its private network.
+
 use super::*;
 use crate::controller::model::options::PodSecurity;
 use crate::controller::model::upstream::{NoUpstream, needs_upstream};
+use crate::controller::samples::public_key;
 use crate::crd::CompleteNode;
 
 const NETWORK: &str = "Orchard ; 2026";
 
-fn key(number: u8) -> String {
-    stellar_strkey::ed25519::PublicKey([number; 32])
-        .to_string()
-        .as_str()
-        .to_owned()
-}
-
-fn node(name: &str, mut rest: Value, more: &Value) -> CompleteNode {
+fn node(name: &str, mut object: Value, patch: &Value) -> CompleteNode {
     json_patch::merge(
-        &mut rest,
+        &mut object,
         &json!({
             "metadata": { "name": name, "namespace": "stellar", "uid": name },
             "spec": { "network": NETWORK, "version": "27.0.0" },
         }),
     );
-    json_patch::merge(&mut rest, more);
-    serde_json::from_value(rest).unwrap()
+    json_patch::merge(&mut object, patch);
+    serde_json::from_value(object).unwrap()
 }
 
-/// Validators with a generated quorum set of all of them.
-fn validators(count: u8, more: &Value) -> Vec<StellarNode> {
-    let set = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": (1..=count).map(key).collect::<Vec<_>>() });
-    let one = |number: u8| {
-        let validator = json!({
+/// Returns validators whose generated quorum set contains all of them.
+fn validators(count: u8, patch: &Value) -> Vec<StellarNode> {
+    let keys: Vec<_> = (1..=count).map(public_key).collect();
+    let set = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": keys });
+    let validator = |number: u8| {
+        let object = json!({
             "spec": { "nodeType": "Validator", "validatorConfig": { "quorum": { "from": "Group" } } },
-            "status": { "peers": { "publicKey": key(number), "quorum": set } },
+            "status": { "peers": { "publicKey": public_key(number), "quorum": set } },
         });
-        node(&format!("v{number}"), validator, more).base
+        node(&format!("v{number}"), object, patch).base
     };
-    (1..=count).map(one).collect()
+    (1..=count).map(validator).collect()
 }
 
 fn rpc(config: &Value) -> CompleteNode {
@@ -45,15 +42,11 @@ fn rpc(config: &Value) -> CompleteNode {
     )
 }
 
-fn built(node: &CompleteNode, validators: &[StellarNode]) -> HorizonRpcObjects {
-    built_after(None, node, validators)
+fn build_with(node: &CompleteNode, validators: &[StellarNode]) -> HorizonRpcObjects {
+    rebuild(None, node, validators)
 }
 
-fn built_after(
-    before: Option<&HorizonRpcObjects>,
-    node: &CompleteNode,
-    validators: &[StellarNode],
-) -> HorizonRpcObjects {
+fn rebuild(before: Option<&HorizonRpcObjects>, node: &CompleteNode, validators: &[StellarNode]) -> HorizonRpcObjects {
     let stored = before.map(|before| serde_json::from_value(before.deployment.clone()).unwrap());
     let settings = BuildSettings {
         operator_image: "operator".to_owned(),
@@ -69,14 +62,14 @@ fn built_after(
     .unwrap()
 }
 
-fn captive(objects: &HorizonRpcObjects) -> Value {
+fn captive_config(objects: &HorizonRpcObjects) -> Value {
     let text = objects.config_map.as_ref().unwrap()["data"][labels::CAPTIVE_CORE_KEY]
         .as_str()
         .unwrap();
     assert_eq!(
         core_config::unlisted_keys(text),
         [""; 0],
-        "both programs exit at a key that they do not know"
+        "Horizon and RPC refuse keys that they do not know"
     );
     json!(text.parse::<toml::Table>().unwrap())
 }
@@ -85,25 +78,24 @@ fn template(objects: &HorizonRpcObjects) -> &Value {
     &objects.deployment["spec"]["template"]
 }
 
-fn variable<'a>(objects: &'a HorizonRpcObjects, name: &str) -> Vec<&'a Value> {
-    let all = template(objects)["spec"]["containers"][0]["env"]
-        .as_array()
-        .unwrap()
-        .iter();
-    all.filter(|one| one["name"] == name).map(|one| &one["value"]).collect()
+fn env_values<'a>(objects: &'a HorizonRpcObjects, name: &str) -> Vec<&'a Value> {
+    let env = template(objects)["spec"]["containers"][0]["env"].as_array().unwrap();
+    let matching = env.iter().filter(|variable| variable["name"] == name);
+    matching.map(|variable| &variable["value"]).collect()
 }
 
 #[test]
-fn it_gets_peers_quorum_set_and_archives_and_no_label_of_the_group() {
-    let objects = built(&rpc(&json!({})), &validators(4, &json!({})));
-    let config = captive(&objects);
+fn consumer_gets_peers_quorum_set_and_archives_without_joining_group() {
+    let objects = build_with(&rpc(&json!({})), &validators(4, &json!({})));
+
+    let config = captive_config(&objects);
     assert_eq!(
         config["PREFERRED_PEERS"][3],
         "v4-0.v4-headless.stellar.svc.cluster.local:11625"
     );
     assert_eq!(
         config["QUORUM_SET"],
-        json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": [key(1), key(2), key(3), key(4)] })
+        json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": [public_key(1), public_key(2), public_key(3), public_key(4)] })
     );
     assert!(
         config["HISTORY"]["peers"]["get"]
@@ -111,8 +103,9 @@ fn it_gets_peers_quorum_set_and_archives_and_no_label_of_the_group() {
             .unwrap()
             .contains("-L --max-redirs 1 http://127.0.0.1:11629/peers/{0}")
     );
+
     assert_eq!(
-        variable(&objects, "HISTORY_ARCHIVE_URLS"),
+        env_values(&objects, "HISTORY_ARCHIVE_URLS"),
         ["http://127.0.0.1:11629/peers"]
     );
     assert_eq!(
@@ -123,157 +116,184 @@ fn it_gets_peers_quorum_set_and_archives_and_no_label_of_the_group() {
 }
 
 #[test]
-fn only_another_quorum_set_replaces_its_pods() {
+fn pod_template_changes_with_quorum_set_but_not_with_peers() {
     let node = rpc(&json!({}));
-    let before = built(&node, &validators(4, &json!({})));
     let mut group = validators(4, &json!({}));
+    let before = build_with(&node, &group);
+
     group[3].spec.suspended = true;
-    let suspended = built(&node, &group);
-    assert_ne!(suspended.config_map, before.config_map);
-    assert_eq!(template(&suspended), template(&before));
-    assert_ne!(template(&built(&node, &validators(5, &json!({})))), template(&before));
+    let with_fewer_peers = build_with(&node, &group);
+    let with_larger_set = build_with(&node, &validators(5, &json!({})));
+
+    assert_ne!(with_fewer_peers.config_map, before.config_map);
+    assert_eq!(template(&with_fewer_peers), template(&before));
+    assert_ne!(template(&with_larger_set), template(&before));
 }
 
 #[test]
-fn a_server_with_a_volume_keeps_its_pod_while_its_quorum_set_serves() {
-    let with_volume = |version: &str| {
-        let spec = json!({ "nodeType": "SorobanRpc", "sorobanConfig": {}, "storage": { "size": "1Gi" } });
-        node(
-            "rpc",
-            json!({ "spec": spec }),
-            &json!({ "spec": { "version": version } }),
-        )
+fn rpc_with_pvc_keeps_its_pod_while_old_quorum_set_still_works() {
+    let with_pvc = |version: &str| {
+        let object = json!({ "spec": { "nodeType": "SorobanRpc", "sorobanConfig": {}, "storage": { "size": "1Gi" } } });
+        node("rpc", object, &json!({ "spec": { "version": version } }))
     };
-    let (lasting, upgraded, without) = (with_volume("27.0.0"), with_volume("27.1.0"), rpc(&json!({})));
-    for (before, after, count, trusted) in [
-        (&lasting, &lasting, 5, 4),
-        (&lasting, &lasting, 3, 4),
-        (&lasting, &lasting, 7, 7),
-        (&lasting, &upgraded, 5, 5),
-        (&without, &without, 5, 5),
+    let persistent = with_pvc("27.0.0");
+    let upgraded = with_pvc("27.1.0");
+    let without_pvc = rpc(&json!({}));
+
+    for (case, old_node, new_node, group_size, set_size) in [
+        ("group grows to 5", &persistent, &persistent, 5, 4),
+        ("group shrinks to 3", &persistent, &persistent, 3, 4),
+        ("group grows to 7", &persistent, &persistent, 7, 7),
+        ("an upgrade replaces the pod anyway", &persistent, &upgraded, 5, 5),
+        ("no PVC", &without_pvc, &without_pvc, 5, 5),
     ] {
-        let before = built(before, &validators(4, &json!({})));
-        let after = built_after(Some(&before), after, &validators(count, &json!({})));
-        let config = captive(&after);
-        assert_eq!(
-            config["QUORUM_SET"]["VALIDATORS"],
-            json!((1..=trusted).map(key).collect::<Vec<_>>())
-        );
-        assert_eq!(config["PREFERRED_PEERS"].as_array().unwrap().len(), usize::from(count));
-        assert_eq!(template(&after) == template(&before), trusted == 4, "{count}");
+        let before = build_with(old_node, &validators(4, &json!({})));
+
+        let after = rebuild(Some(&before), new_node, &validators(group_size, &json!({})));
+
+        let config = captive_config(&after);
+        let expected_keys: Vec<_> = (1..=set_size).map(public_key).collect();
+        assert_eq!(config["QUORUM_SET"]["VALIDATORS"], json!(expected_keys), "{case}");
+        let peers = config["PREFERRED_PEERS"].as_array().unwrap();
+        assert_eq!(peers.len(), usize::from(group_size), "{case}");
+        assert_eq!(template(&after) == template(&before), set_size == 4, "{case}");
     }
 }
 
-#[test]
-fn explicit_settings_win() {
-    let group = validators(4, &json!({}));
-    let own_set = format!("[QUORUM_SET]\nVALIDATORS=['{}']\n", key(9));
-    let config = captive(&built(&rpc(&json!({ "captiveCoreConfig": own_set })), &group));
-    assert_eq!(
-        (&config["QUORUM_SET"]["VALIDATORS"], config.get("FAILURE_SAFETY")),
-        (&json!([key(9)]), None)
-    );
-
-    let given = json!({ "captiveCoreConfig": "PREFERRED_PEERS=['a:1']", "historyArchiveUrls": ["http://archive"] });
-    let objects = built(&rpc(&given), &group);
-    let config = captive(&objects);
-    assert_eq!(
-        (&config["PREFERRED_PEERS"], config.get("HISTORY")),
-        (&json!(["a:1"]), None)
-    );
-    assert_eq!(variable(&objects, "HISTORY_ARCHIVE_URLS"), ["http://archive"]);
-    assert_eq!(
-        template(&objects)["spec"]["initContainers"].as_array().unwrap().len(),
-        1
-    );
-
-    let both = json!({ "captiveCoreConfig": own_set, "historyArchiveUrls": ["http://archive"] });
-    assert!(!needs_upstream(&rpc(&both).base.spec));
+fn user_quorum_set() -> String {
+    format!("[QUORUM_SET]\nVALIDATORS=['{}']\n", public_key(9))
 }
 
 #[test]
-fn accelerated_time_is_set_in_all_places_and_a_given_variable_stays() {
+fn user_supplied_quorum_set_overrides_that_of_the_group() {
+    let node = rpc(&json!({ "captiveCoreConfig": user_quorum_set() }));
+
+    let config = captive_config(&build_with(&node, &validators(4, &json!({}))));
+
+    assert_eq!(config["QUORUM_SET"]["VALIDATORS"], json!([public_key(9)]));
+    assert_eq!(config.get("FAILURE_SAFETY"), None);
+}
+
+#[test]
+fn user_supplied_peers_and_archives_override_those_of_the_group() {
+    let node =
+        rpc(&json!({ "captiveCoreConfig": "PREFERRED_PEERS=['a:1']", "historyArchiveUrls": ["http://archive"] }));
+
+    let objects = build_with(&node, &validators(4, &json!({})));
+
+    let config = captive_config(&objects);
+    assert_eq!(config["PREFERRED_PEERS"], json!(["a:1"]));
+    assert_eq!(config.get("HISTORY"), None);
+    assert_eq!(env_values(&objects, "HISTORY_ARCHIVE_URLS"), ["http://archive"]);
+    let sidecars = template(&objects)["spec"]["initContainers"].as_array().unwrap();
+    assert_eq!(sidecars.len(), 1, "no history sidecar");
+}
+
+#[test]
+fn consumer_with_own_quorum_set_and_archives_needs_no_validators() {
+    let node = rpc(&json!({ "captiveCoreConfig": user_quorum_set(), "historyArchiveUrls": ["http://archive"] }));
+
+    assert!(!needs_upstream(&node.base.spec));
+}
+
+#[test]
+fn horizon_inherits_testing_settings_unless_user_sets_the_variable() {
     let keys = "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING=true\nTESTING_SOROBAN_HIGH_LIMIT_OVERRIDE=true";
     let group = validators(1, &json!({ "spec": { "validatorConfig": { "coreConfig": keys } } }));
     let horizon = json!({ "spec": { "nodeType": "Horizon", "horizonConfig": { "databaseSecretRef": "db" } } });
-    let objects = built(&node("api", horizon.clone(), &json!({})), &group);
-    assert_eq!(captive(&objects)["TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE"], true);
-    assert_eq!(variable(&objects, "CHECKPOINT_FREQUENCY"), ["8"]);
-    assert_eq!(variable(&objects, RATE_LIMIT), ["0"]);
+
+    let objects = build_with(&node("api", horizon.clone(), &json!({})), &group);
+    assert_eq!(captive_config(&objects)["TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE"], true);
+    assert_eq!(env_values(&objects, "CHECKPOINT_FREQUENCY"), ["8"]);
+    assert_eq!(env_values(&objects, RATE_LIMIT), ["0"]);
     assert!(
-        variable(&objects, "HISTORY_RETENTION_COUNT").is_empty(),
+        env_values(&objects, "HISTORY_RETENTION_COUNT").is_empty(),
         "no default prunes a database"
     );
 
     let env = json!([{ "name": RATE_LIMIT, "value": "9" }, { "name": "CHECKPOINT_FREQUENCY", "value": "9" }]);
-    let objects = built(&node("api", horizon, &json!({ "spec": { "env": env } })), &group);
-    assert_eq!(
-        [
-            variable(&objects, RATE_LIMIT),
-            variable(&objects, "CHECKPOINT_FREQUENCY")
-        ],
-        [["9"], ["9"]]
-    );
+    let objects = build_with(&node("api", horizon, &json!({ "spec": { "env": env } })), &group);
+    assert_eq!(env_values(&objects, "CHECKPOINT_FREQUENCY"), ["9"]);
+    assert_eq!(env_values(&objects, RATE_LIMIT), ["9"]);
+}
+
+fn on_list(name: &str, count: u8) -> Vec<StellarNode> {
+    validators(
+        count,
+        &json!({ "spec": { "validatorConfig": { "knownPeersRef": { "name": name } } } }),
+    )
 }
 
 #[test]
-fn whom_it_follows() {
-    let by_hand = json!({ "spec": { "validatorConfig": { "quorum": null } } });
-    let list = |name: &str| json!({ "spec": { "validatorConfig": { "knownPeersRef": { "name": name } } } });
-    for (group, expected) in [
-        (validators(4, &json!({})), Ok((67, 4))),
-        (validators(3, &by_hand), Ok((51, 3))),
-        (validators(3, &list("other")), Ok((67, 3))),
-        (
-            [validators(3, &list("other")), validators(2, &json!({}))].concat(),
-            Ok((67, 2)),
-        ),
-        (
-            [validators(3, &list("one")), validators(2, &list("other"))].concat(),
-            Err(NoUpstream::SeveralGroups),
-        ),
-        (
-            validators(4, &json!({ "status": { "peers": { "quorum": null } } })),
-            Err(NoUpstream::NotYet),
-        ),
-        (
-            validators(4, &json!({ "spec": { "suspended": true } })),
-            Err(NoUpstream::NotYet),
-        ),
-        (
-            validators(4, &json!({ "spec": { "network": "Another" } })),
-            Err(NoUpstream::NoGroup),
-        ),
-        (
-            validators(4, &json!({ "metadata": { "namespace": "other" } })),
-            Err(NoUpstream::NoGroup),
-        ),
+fn consumer_follows_the_default_group_or_else_the_only_group() {
+    let written_sets = validators(3, &json!({ "spec": { "validatorConfig": { "quorum": null } } }));
+    let two_groups = [on_list("other", 3), validators(2, &json!({}))].concat();
+
+    for (case, nodes, threshold_percent, set_size) in [
+        ("default group", validators(4, &json!({})), 67, 4),
+        ("written quorum sets", written_sets, 51, 3),
+        ("only group has another list", on_list("other", 3), 67, 3),
+        ("default group beside another", two_groups, 67, 2),
     ] {
-        let found = Upstream::for_consumer(&rpc(&json!({})).base, group.iter());
-        assert_eq!(
-            found.map(|one| (one.quorum_set.threshold_percent, one.quorum_set.validators.len())),
-            expected
-        );
+        let upstream = Upstream::for_consumer(&rpc(&json!({})).base, nodes.iter()).expect(case);
+
+        assert_eq!(upstream.quorum_set.threshold_percent, threshold_percent, "{case}");
+        assert_eq!(upstream.quorum_set.validators.len(), set_size, "{case}");
     }
 }
 
-/// A LimitRange with a minimum above their defaults refuses the whole pod.
 #[test]
-fn the_sidecars_have_the_helper_resources_of_the_spec() {
+fn consumer_follows_nobody_when_group_is_ambiguous_unready_or_absent() {
+    let two_groups = [on_list("one", 3), on_list("other", 2)].concat();
+    let without_set = validators(4, &json!({ "status": { "peers": { "quorum": null } } }));
+    let suspended = validators(4, &json!({ "spec": { "suspended": true } }));
+    let other_network = validators(4, &json!({ "spec": { "network": "Another" } }));
+    let other_namespace = validators(4, &json!({ "metadata": { "namespace": "other" } }));
+
+    for (case, nodes, expected) in [
+        ("two non-default groups", two_groups, NoUpstream::SeveralGroups),
+        ("no quorum set yet", without_set, NoUpstream::NotYet),
+        ("all suspended", suspended, NoUpstream::NotYet),
+        ("another network", other_network, NoUpstream::NoGroup),
+        ("another namespace", other_namespace, NoUpstream::NoGroup),
+    ] {
+        let upstream = Upstream::for_consumer(&rpc(&json!({})).base, nodes.iter());
+
+        assert_eq!(upstream.err(), Some(expected), "{case}");
+    }
+}
+
+fn horizon_with_helper_resources(resources: &Value) -> CompleteNode {
+    let config = json!({ "databaseSecretRef": "db", "helperResources": resources });
+    let object = json!({ "spec": { "nodeType": "Horizon", "horizonConfig": config } });
+    node("horizon", object, &json!({}))
+}
+
+/// A LimitRange whose minimum is above the sidecars' defaults would otherwise refuse the whole pod.
+#[test]
+fn sidecars_get_the_helper_resources_of_the_spec() {
     let amount = json!({ "cpu": "100m", "memory": "128Mi" });
     let resources = json!({ "requests": amount, "limits": amount });
-    let horizon = |resources: &Value| {
-        let config = json!({ "databaseSecretRef": "db", "helperResources": resources });
-        let spec = json!({ "spec": { "nodeType": "Horizon", "horizonConfig": config } });
-        node("horizon", spec, &json!({}))
-    };
-    for server in [rpc(&json!({ "helperResources": resources })), horizon(&resources)] {
-        let deployment = built(&server, &validators(4, &json!({}))).deployment;
-        let sidecars = &deployment["spec"]["template"]["spec"]["initContainers"];
-        assert_eq!([&sidecars[0]["resources"], &sidecars[1]["resources"]], [&resources; 2]);
+
+    for (case, node) in [
+        ("RPC", rpc(&json!({ "helperResources": resources }))),
+        ("Horizon", horizon_with_helper_resources(&resources)),
+    ] {
+        let objects = build_with(&node, &validators(4, &json!({})));
+
+        let sidecars = &template(&objects)["spec"]["initContainers"];
+        assert_eq!(sidecars[0]["resources"], resources, "{case}");
+        assert_eq!(sidecars[1]["resources"], resources, "{case}");
     }
-    for wrong in [json!({ "limits": { "cpu": "much" } }), json!({ "limits": [] })] {
-        let error = check_admission((&horizon(&wrong)).into()).unwrap_err().to_string();
+}
+
+#[test]
+fn invalid_helper_resources_are_refused() {
+    for resources in [json!({ "limits": { "cpu": "much" } }), json!({ "limits": [] })] {
+        let node = horizon_with_helper_resources(&resources);
+
+        let error = check_admission((&node).into()).unwrap_err().to_string();
+
         assert!(error.contains("spec.horizonConfig.helperResources.limits"), "{error}");
     }
 }

@@ -86,27 +86,31 @@ pub(super) fn readiness(config: &HorizonConfig) -> Value {
 mod tests {
     use super::*;
 
-    const CURL: &str = "curl() { case $* in */health) echo $HEALTH ;; */offers*) echo $OFFERS ;; esac; }\n";
+    const FAKE_CURL: &str = "curl() { case $* in */health) echo $HEALTH ;; */offers*) echo $OFFERS ;; esac; }\n";
 
     #[test]
-    fn the_state_that_replicas_share_delays_only_the_start_of_a_pod() {
+    fn readiness_probe_checks_offers_only_until_their_first_success() {
         let config = serde_json::from_value(json!({ "databaseSecretRef": "db" })).unwrap();
-        let (probe, scratch) = (readiness(&config), tempfile::tempdir().unwrap());
-        let script = CURL.to_owned() + &probe["exec"]["command"][2].as_str().unwrap().replace("/tmp/", "./");
+        let probe = readiness(&config);
+        let script = FAKE_CURL.to_owned() + &probe["exec"]["command"][2].as_str().unwrap().replace("/tmp/", "./");
+        let directory = tempfile::tempdir().unwrap();
         let mut shell = std::process::Command::new("sh");
-        shell.args(["-c", &script]).current_dir(&scratch);
-        for (health, offers, is_ready) in [
-            ("200", "000", false),
-            ("200", "500", true),
-            ("429", "429", true),
-            ("200", "503", false),
-            ("200", "200", true),
-            ("200", "503", true),
-            ("503", "200", false),
-            ("000", "200", false),
+        shell.args(["-c", &script]).current_dir(&directory);
+
+        // The steps are successive probes of one pod.
+        for (step, health_status, offers_status, is_ready) in [
+            ("offers do not respond", "200", "000", false),
+            ("invalid ledger state", "200", "500", true),
+            ("rate limited", "429", "429", true),
+            ("no ledger state yet", "200", "503", false),
+            ("first success", "200", "200", true),
+            ("ledger state lost later", "200", "503", true),
+            ("unhealthy", "503", "200", false),
+            ("health does not respond", "000", "200", false),
         ] {
-            let answers = [("HEALTH", health), ("OFFERS", offers)];
-            assert_eq!(shell.envs(answers).status().unwrap().success(), is_ready, "{answers:?}");
+            shell.envs([("HEALTH", health_status), ("OFFERS", offers_status)]);
+
+            assert_eq!(shell.status().unwrap().success(), is_ready, "{step}");
         }
     }
 }

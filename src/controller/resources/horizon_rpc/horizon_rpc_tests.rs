@@ -1,4 +1,4 @@
-//! Tests: the objects built from a spec.
+//! Tests the Kubernetes objects that are built for Horizon and Stellar RPC nodes.
 
 use std::collections::BTreeMap;
 
@@ -24,30 +24,34 @@ fn node(spec: &Value) -> StellarNode {
     .unwrap()
 }
 
-fn horizon(more: &Value) -> StellarNode {
+fn horizon(patch: &Value) -> StellarNode {
     let mut spec = json!({
         "nodeType": "Horizon", "network": "testnet", "version": "23.0.0", "replicas": 2,
         "horizonConfig": { "databaseSecretRef": "db" },
     });
-    json_patch::merge(&mut spec, more);
+    json_patch::merge(&mut spec, patch);
     node(&spec)
 }
 
-fn rpc(more: &Value) -> StellarNode {
+fn rpc(patch: &Value) -> StellarNode {
     let mut spec = json!({ "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4", "sorobanConfig": {} });
-    json_patch::merge(&mut spec, more);
+    json_patch::merge(&mut spec, patch);
     node(&spec)
 }
 
-/// The environment variables with a literal value.
+/// Returns the environment variables that have a literal value.
 fn environment(objects: &HorizonRpcObjects) -> BTreeMap<String, String> {
     let env = objects
         .deployment
         .pointer("/spec/template/spec/containers/0/env")
         .unwrap();
-    let all = env.as_array().unwrap().iter();
-    all.filter_map(|one| Some((one["name"].as_str()?.to_owned(), one["value"].as_str()?.to_owned())))
-        .collect()
+    let literal = |variable: &Value| {
+        Some((
+            variable["name"].as_str()?.to_owned(),
+            variable["value"].as_str()?.to_owned(),
+        ))
+    };
+    env.as_array().unwrap().iter().filter_map(literal).collect()
 }
 
 fn pod(objects: &HorizonRpcObjects) -> &Value {
@@ -77,39 +81,41 @@ const CAPTIVE: [(&str, &str); 3] = [
 ];
 
 #[test]
-fn the_environment_of_horizon() {
+fn horizon_environment_follows_ingest_and_migration_settings() {
     let friendbot = ("FRIENDBOT_URL", "https://friendbot.stellar.org/");
-    let own = [("PORT", "8000"), ("ADMIN_PORT", "6061"), TESTNET, ARCHIVES, friendbot];
+    let common = [("PORT", "8000"), ("ADMIN_PORT", "6061"), TESTNET, ARCHIVES, friendbot];
+
     let objects = build(&horizon(&json!({}))).unwrap();
     let core = ("STELLAR_CORE_URL", "http://localhost:11626");
     let ingesting = [core, ("INGEST", "true"), ("APPLY_MIGRATIONS", "true")];
-    assert_env(&objects, &[&own[..], &CAPTIVE, &ingesting].concat());
+    assert_env(&objects, &[&common[..], &CAPTIVE, &ingesting].concat());
     let url = &pod(&objects)["containers"][0]["env"][0];
     let reference = json!({ "secretKeyRef": { "name": "db", "key": "DATABASE_URL" } });
     assert_eq!(*url, json!({ "name": "DATABASE_URL", "valueFrom": reference }));
 
-    let more = json!({ "horizonConfig": { "stellarCoreUrl": "http://core:11626", "autoMigration": false } });
-    let objects = build(&horizon(&more)).unwrap();
+    let patch = json!({ "horizonConfig": { "stellarCoreUrl": "http://core:11626", "autoMigration": false } });
+    let objects = build(&horizon(&patch)).unwrap();
     let core = ("STELLAR_CORE_URL", "http://core:11626");
     let ingesting = [core, ("INGEST", "true"), ("APPLY_MIGRATIONS", "false")];
-    assert_env(&objects, &[&own[..], &CAPTIVE, &ingesting].concat());
+    assert_env(&objects, &[&common[..], &CAPTIVE, &ingesting].concat());
 
-    // It exits if a captive core is configured and it does not ingest.
-    let more = json!({ "horizonConfig": { "stellarCoreUrl": "http://core:11626", "enableIngest": false } });
-    let objects = build(&horizon(&more)).unwrap();
+    // Horizon exits if it has a captive core but does not ingest.
+    let patch = json!({ "horizonConfig": { "stellarCoreUrl": "http://core:11626", "enableIngest": false } });
+    let objects = build(&horizon(&patch)).unwrap();
     let serving = [core, ("INGEST", "false"), ("APPLY_MIGRATIONS", "false")];
-    assert_env(&objects, &[&own[..], &serving].concat());
+    assert_env(&objects, &[&common[..], &serving].concat());
     assert_eq!(objects.config_map, None);
     assert!(!pod(&objects).to_string().contains("configMap"));
 }
 
 #[test]
-fn the_environment_of_rpc() {
-    let own = [
+fn rpc_environment_uses_network_defaults_or_soroban_config() {
+    let common = [
         ("ENDPOINT", "0.0.0.0:8000"),
         ("ADMIN_ENDPOINT", "0.0.0.0:6061"),
         ("DB_PATH", "/data/stellar-rpc.sqlite"),
     ];
+
     let objects = build(&rpc(&json!({}))).unwrap();
     let testnet = [
         TESTNET,
@@ -117,9 +123,9 @@ fn the_environment_of_rpc() {
         ("FRIENDBOT_URL", "https://friendbot.stellar.org/"),
         ("MAX_EVENTS_LIMIT", "10000"),
     ];
-    assert_env(&objects, &[&own[..], &CAPTIVE, &testnet].concat());
+    assert_env(&objects, &[&common[..], &CAPTIVE, &testnet].concat());
 
-    let more = json!({
+    let patch = json!({
         "network": "My network",
         "sorobanConfig": {
             "captiveCoreConfig": "[QUORUM_SET]\nVALIDATORS=['a']\n",
@@ -128,26 +134,27 @@ fn the_environment_of_rpc() {
             "maxEventsPerRequest": 50,
         },
     });
-    let objects = build(&rpc(&more)).unwrap();
+    let objects = build(&rpc(&patch)).unwrap();
     let private = [
         ("NETWORK_PASSPHRASE", "My network"),
         ("HISTORY_ARCHIVE_URLS", "http://a/1,http://a/2"),
         ("STELLAR_CORE_URL", "http://core:11626"),
         ("MAX_EVENTS_LIMIT", "50"),
-        // A default above the maximum is refused.
+        // RPC refuses a default above the maximum.
         ("DEFAULT_EVENTS_LIMIT", "50"),
     ];
-    assert_env(&objects, &[&own[..], &CAPTIVE, &private].concat());
+    assert_env(&objects, &[&common[..], &CAPTIVE, &private].concat());
     let config = &objects.config_map.unwrap()["data"]["captive-core.cfg"];
     assert_eq!(config, "[QUORUM_SET]\nVALIDATORS=['a']\n");
 }
 
 #[test]
-fn a_network_without_defaults_needs_validators_and_archives() {
+fn build_needs_validators_and_archives_where_network_has_no_defaults() {
     for network in ["mainnet", "futurenet", "My network"] {
         let error = build(&rpc(&json!({ "network": network }))).unwrap_err();
         assert!(matches!(error, BuildError::Config(_)), "{network}: {error}");
     }
+
     let quorum = json!({ "captiveCoreConfig": "[QUORUM_SET]\nVALIDATORS=['a']\n" });
     let error = build(&rpc(&json!({ "network": "My network", "sorobanConfig": quorum }))).unwrap_err();
     assert!(matches!(error, BuildError::NoArchives(_)), "{error}");
@@ -155,70 +162,78 @@ fn a_network_without_defaults_needs_validators_and_archives() {
 }
 
 #[test]
-fn replicas_and_suspension() {
-    for (more, replicas) in [
+fn deployment_has_replicas_of_spec_or_zero_when_suspended() {
+    for (patch, replicas) in [
         (json!({}), 2),
         (json!({ "replicas": 0 }), 0),
         (json!({ "suspended": true }), 0),
     ] {
-        let objects = build(&horizon(&more)).unwrap();
-        assert_eq!(objects.replicas, replicas);
-        assert_eq!(objects.deployment["spec"]["replicas"], json!(replicas));
-        assert_eq!(objects.deployment_kept["spec"], json!({ "replicas": replicas }));
-        assert_eq!(objects.endpoint, "http://api.stellar.svc:8000");
+        let objects = build(&horizon(&patch)).unwrap();
+
+        assert_eq!(objects.replicas, replicas, "{patch}");
+        assert_eq!(objects.deployment["spec"]["replicas"], replicas, "{patch}");
+        assert_eq!(
+            objects.deployment_kept["spec"],
+            json!({ "replicas": replicas }),
+            "{patch}"
+        );
+        assert_eq!(objects.endpoint, "http://api.stellar.svc:8000", "{patch}");
     }
 }
 
 #[test]
-fn a_budget_exists_only_on_request() {
-    for (more, expected) in [
-        (json!({}), None),
-        (json!({ "minAvailable": 1 }), Some(("minAvailable", json!(1)))),
-        (
-            json!({ "maxUnavailable": "50%" }),
-            Some(("maxUnavailable", json!("50%"))),
-        ),
-    ] {
-        for node in [horizon(&more), rpc(&more)] {
-            let budget = build(&node).unwrap().disruption_budget;
-            let Some((field, value)) = &expected else {
-                assert_eq!(budget, None);
-                continue;
-            };
-            let spec = &budget.unwrap()["spec"];
-            assert_eq!(&spec[field], value);
-            let given = ["minAvailable", "maxUnavailable"]
-                .iter()
-                .filter(|name| !spec[**name].is_null());
-            assert_eq!(given.count(), 1);
+fn disruption_budget_is_built_only_when_spec_sets_exactly_one_limit() {
+    for node in [horizon, rpc] {
+        assert_eq!(build(&node(&json!({}))).unwrap().disruption_budget, None);
+
+        for limit in [json!({ "minAvailable": 1 }), json!({ "maxUnavailable": "50%" })] {
+            let budget = build(&node(&limit)).unwrap().disruption_budget.unwrap();
+
+            assert_eq!(budget["spec"]["minAvailable"], limit["minAvailable"], "{limit}");
+            assert_eq!(budget["spec"]["maxUnavailable"], limit["maxUnavailable"], "{limit}");
         }
     }
     assert!(build(&rpc(&json!({ "minAvailable": 1, "maxUnavailable": 1 }))).is_err());
 }
 
+fn fast_storage() -> Value {
+    json!({ "storage": { "size": "10Gi", "storageClass": "fast", "retentionPolicy": "Delete" } })
+}
+
 #[test]
-fn storage() {
-    let storage = json!({ "storage": { "size": "10Gi", "storageClass": "fast", "retentionPolicy": "Delete" } });
-    let none = build(&rpc(&json!({}))).unwrap();
-    assert_eq!(none.claim, None);
-    assert_eq!(pod(&none)["volumes"][0], json!({ "name": "data", "emptyDir": {} }));
-    assert_eq!(none.deployment["spec"]["strategy"]["type"], "RollingUpdate");
+fn rpc_without_storage_uses_empty_dir_and_rolling_updates() {
+    let objects = build(&rpc(&json!({}))).unwrap();
 
-    let claimed = build(&rpc(&storage)).unwrap();
-    let volume = &pod(&claimed)["volumes"][0];
+    assert_eq!(objects.claim, None);
+    assert_eq!(pod(&objects)["volumes"][0], json!({ "name": "data", "emptyDir": {} }));
+    assert_eq!(objects.deployment["spec"]["strategy"]["type"], "RollingUpdate");
+}
+
+#[test]
+fn rpc_with_storage_gets_pvc_and_recreate_strategy() {
+    let objects = build(&rpc(&fast_storage())).unwrap();
+
+    let volume = &pod(&objects)["volumes"][0];
     assert_eq!(volume["persistentVolumeClaim"]["claimName"], "api-data");
-    assert_eq!(claimed.deployment["spec"]["strategy"], json!({ "type": "Recreate" }));
-    let claim = claimed.claim.unwrap();
-    assert_eq!(claim["metadata"]["ownerReferences"][0]["uid"], "uid-1");
-    assert_eq!(claim["spec"]["storageClassName"], "fast");
+    assert_eq!(objects.deployment["spec"]["strategy"], json!({ "type": "Recreate" }));
+    let pvc = objects.claim.unwrap();
+    assert_eq!(pvc["metadata"]["ownerReferences"][0]["uid"], "uid-1");
+    assert_eq!(pvc["spec"]["storageClassName"], "fast");
+}
 
-    let retained = json!({ "storage": { "size": "10Gi" } });
-    let claim = build(&rpc(&retained)).unwrap().claim.unwrap();
-    assert_eq!(claim["metadata"]["ownerReferences"], json!([]));
-    assert!(claim["spec"].get("storageClassName").is_none(), "the cluster's default");
+#[test]
+fn rpc_pvc_has_no_owner_and_no_storage_class_by_default() {
+    let objects = build(&rpc(&json!({ "storage": { "size": "10Gi" } }))).unwrap();
 
-    // Each pod of a Horizon has its own volume.
-    let objects = build(&horizon(&storage)).unwrap();
+    let pvc = objects.claim.unwrap();
+    assert_eq!(pvc["metadata"]["ownerReferences"], json!([]));
+    assert!(pvc["spec"].get("storageClassName").is_none());
+}
+
+#[test]
+fn horizon_with_storage_gets_one_ephemeral_volume_per_pod() {
+    let objects = build(&horizon(&fast_storage())).unwrap();
+
     assert_eq!(objects.claim, None);
     let size = "/volumes/0/ephemeral/volumeClaimTemplate/spec/resources/requests/storage";
     assert_eq!(pod(&objects).pointer(size), Some(&json!("10Gi")));
@@ -226,106 +241,127 @@ fn storage() {
 }
 
 #[test]
-fn a_claim_is_written_only_to_grow_or_to_change_its_owner() {
-    let claim = |size: &str, policy: &str| {
+fn pvc_is_written_only_to_grow_or_to_change_its_owner() {
+    let pvc = |size: &str, policy: &str| {
         let node = rpc(&json!({ "storage": { "size": size, "retentionPolicy": policy } }));
         build(&node).unwrap().claim.unwrap()
     };
     let stored: PersistentVolumeClaim = {
-        let mut stored = claim("10Gi", "Delete");
+        let mut stored = pvc("10Gi", "Delete");
         stored["spec"]["storageClassName"] = json!("the-default");
         serde_json::from_value(stored).unwrap()
     };
     let step = |desired: &Value| ClaimStep::of(&stored, desired, "uid-1");
-    for same in ["10Gi", "10240Mi", "5Gi"] {
-        assert_eq!(step(&claim(same, "Delete")), ClaimStep::None, "{same}");
+
+    for not_larger in ["10Gi", "10240Mi", "5Gi"] {
+        assert_eq!(step(&pvc(not_larger, "Delete")), ClaimStep::None, "{not_larger}");
     }
-    let larger = claim("20Gi", "Delete");
+
+    let larger = pvc("20Gi", "Delete");
     assert_eq!(step(&larger), ClaimStep::Grow(larger));
-    let ClaimStep::Update(kept) = step(&claim("5Gi", "Retain")) else {
-        panic!("it changes hands");
+
+    let ClaimStep::Update(retained) = step(&pvc("5Gi", "Retain")) else {
+        panic!("the policy Retain must remove the owner");
     };
-    assert_eq!(kept["metadata"]["ownerReferences"], json!([]));
-    assert_eq!(kept["spec"]["resources"]["requests"]["storage"], "10Gi");
-    assert_ne!(
-        ClaimStep::of(&stored, &claim("10Gi", "Delete"), "uid-2"),
-        ClaimStep::None
-    );
+    assert_eq!(retained["metadata"]["ownerReferences"], json!([]));
+    assert_eq!(retained["spec"]["resources"]["requests"]["storage"], "10Gi");
+
+    let for_recreated_node = ClaimStep::of(&stored, &pvc("10Gi", "Delete"), "uid-2");
+    assert_ne!(for_recreated_node, ClaimStep::None);
+}
+
+/// Returns Horizon and RPC nodes that use various optional fields.
+fn sample_nodes() -> [(&'static str, StellarNode); 4] {
+    let storage = json!({ "minAvailable": 1, "storage": { "size": "1Gi" }, "podAnnotations": { "a": "b" } });
+    let image = json!({ "image": "mirror/it", "resources": { "limits": { "memory": "4Gi" } } });
+    [
+        ("Horizon with storage", horizon(&storage)),
+        ("RPC with storage", rpc(&storage)),
+        ("Horizon with image", horizon(&image)),
+        ("RPC with image", rpc(&image)),
+    ]
 }
 
 #[test]
-fn pods_have_no_rights_that_they_do_not_need() {
-    let budget = json!({ "minAvailable": 1, "storage": { "size": "1Gi" }, "podAnnotations": { "a": "b" } });
-    let resources = json!({ "image": "mirror/it", "resources": { "limits": { "memory": "4Gi" } } });
-    for node in [horizon(&budget), rpc(&budget), horizon(&resources), rpc(&resources)] {
+fn pods_run_unprivileged_and_without_service_account_token() {
+    for (case, node) in sample_nodes() {
         let objects = build(&node).unwrap();
+
         let pod = pod(&objects);
-        assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
-        assert_eq!(pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault");
-        assert_eq!(pod["automountServiceAccountToken"], false);
-        assert_eq!(pod["containers"].as_array().map(Vec::len), Some(1));
-        let container = &pod["containers"][0];
-        assert_eq!(container["securityContext"]["readOnlyRootFilesystem"], true);
-        assert_eq!(container["securityContext"]["capabilities"]["drop"], json!(["ALL"]));
-        assert_eq!(container["securityContext"]["allowPrivilegeEscalation"], false);
+        assert_eq!(pod["automountServiceAccountToken"], false, "{case}");
+        assert_eq!(pod["containers"].as_array().map(Vec::len), Some(1), "{case}");
+        let pod_context = &pod["securityContext"];
+        assert_eq!(pod_context["runAsNonRoot"], true, "{case}");
+        assert_eq!(pod_context["seccompProfile"]["type"], "RuntimeDefault", "{case}");
+        let container_context = &pod["containers"][0]["securityContext"];
+        assert_eq!(container_context["readOnlyRootFilesystem"], true, "{case}");
+        assert_eq!(container_context["capabilities"]["drop"], json!(["ALL"]), "{case}");
+        assert_eq!(container_context["allowPrivilegeEscalation"], false, "{case}");
+    }
+}
+
+#[test]
+fn container_has_all_probes_and_the_image_and_resources_of_the_spec() {
+    for (case, node) in sample_nodes() {
+        let objects = build(&node).unwrap();
+
+        let container = &pod(&objects)["containers"][0];
         for probe in ["readinessProbe", "livenessProbe", "startupProbe"] {
-            assert!(container[probe].is_object(), "{probe}");
+            assert!(container[probe].is_object(), "{case}: {probe}");
         }
-        let image = node.spec.image.as_deref();
-        let expected = image.unwrap_or(match node.spec.node_type {
+        let image = node.spec.image.as_deref().unwrap_or(match node.spec.node_type {
             NodeType::Horizon => "stellar/stellar-horizon",
             _ => "stellar/stellar-rpc",
         });
-        assert_eq!(container["image"], format!("{expected}:{}", node.spec.version));
-        assert_eq!(container["resources"].is_object(), node.spec.resources.is_some());
+        assert_eq!(container["image"], format!("{image}:{}", node.spec.version), "{case}");
+        let has_resources = container["resources"].is_object();
+        assert_eq!(has_resources, node.spec.resources.is_some(), "{case}");
     }
 }
 
+/// Asserts that parsing the object as its Kubernetes type loses no field.
+#[track_caller]
+fn assert_matches_schema(object: &Value) {
+    fn round_trip<K: serde::Serialize + serde::de::DeserializeOwned>(object: &Value) -> Value {
+        json!(serde_json::from_value::<K>(object.clone()).unwrap())
+    }
+
+    let parsed = match object["kind"].as_str().unwrap() {
+        "Deployment" => round_trip::<Deployment>(object),
+        "Service" => round_trip::<Service>(object),
+        "ConfigMap" => round_trip::<ConfigMap>(object),
+        "PersistentVolumeClaim" => round_trip::<PersistentVolumeClaim>(object),
+        _ => round_trip::<PodDisruptionBudget>(object),
+    };
+    assert!(crate::controller::resources::holds(&parsed, object), "{object}");
+}
+
 #[test]
-fn every_object_has_the_shape_of_its_kind_the_labels_and_the_owner() {
-    let more = json!({ "minAvailable": 1, "storage": { "size": "1Gi", "retentionPolicy": "Delete" } });
-    for (node, component) in [(horizon(&more), "horizon"), (rpc(&more), "sorobanrpc")] {
+fn every_object_matches_its_schema_and_has_labels_and_owner() {
+    let patch = json!({ "minAvailable": 1, "storage": { "size": "1Gi", "retentionPolicy": "Delete" } });
+
+    for (node, component) in [(horizon(&patch), "horizon"), (rpc(&patch), "sorobanrpc")] {
         let objects = build(&node).unwrap();
-        let shape = |value: &Value, kind: &str| {
-            let read = match kind {
-                "Deployment" => serde_json::from_value::<Deployment>(value.clone()).map(|read| json!(read)),
-                "Service" => serde_json::from_value::<Service>(value.clone()).map(|read| json!(read)),
-                "ConfigMap" => serde_json::from_value::<ConfigMap>(value.clone()).map(|read| json!(read)),
-                "PersistentVolumeClaim" => {
-                    serde_json::from_value::<PersistentVolumeClaim>(value.clone()).map(|read| json!(read))
-                }
-                _ => serde_json::from_value::<PodDisruptionBudget>(value.clone()).map(|read| json!(read)),
-            };
-            assert!(crate::controller::resources::holds(&read.unwrap(), value), "{value}");
-        };
-        let all = [
-            Some(&objects.service),
-            Some(&objects.deployment),
-            objects.config_map.as_ref(),
-        ];
-        let all = all
-            .into_iter()
-            .chain([objects.claim.as_ref(), objects.disruption_budget.as_ref()]);
-        for object in all.flatten() {
-            shape(object, object["kind"].as_str().unwrap());
-            let expected = json!({
-                "app.kubernetes.io/name": "stellar-node",
-                "app.kubernetes.io/instance": "api",
-                "app.kubernetes.io/component": component,
-                "app.kubernetes.io/managed-by": "stellar-operator",
-            });
-            assert_eq!(object["metadata"]["labels"], expected, "{}", object["kind"]);
-            assert_eq!(
-                object["metadata"]["ownerReferences"][0]["uid"], "uid-1",
-                "{}",
-                object["kind"]
-            );
+
+        let expected_labels = json!({
+            "app.kubernetes.io/name": "stellar-node",
+            "app.kubernetes.io/instance": "api",
+            "app.kubernetes.io/component": component,
+            "app.kubernetes.io/managed-by": "stellar-operator",
+        });
+        let required = [objects.service, objects.deployment];
+        let optional = [objects.config_map, objects.claim, objects.disruption_budget];
+        for object in required.iter().chain(optional.iter().flatten()) {
+            let case = format!("{} of {component}", object["kind"]);
+            assert_matches_schema(object);
+            assert_eq!(object["metadata"]["labels"], expected_labels, "{case}");
+            assert_eq!(object["metadata"]["ownerReferences"][0]["uid"], "uid-1", "{case}");
         }
     }
 }
 
 #[test]
-fn the_startup_probe_leaves_rpc_time_to_migrate() {
+fn startup_probe_allows_one_hour_for_horizon_and_six_for_rpc() {
     for (node, hours) in [(horizon(&json!({})), 1), (rpc(&json!({})), 6)] {
         let objects = build(&node).unwrap();
         let probe = &pod(&objects)["containers"][0]["startupProbe"];
