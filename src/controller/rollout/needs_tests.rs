@@ -1,223 +1,202 @@
-//! Tests: restarts for a changed spec and for peers.
+//! Tests when a validator needs a restart for a changed spec or changed peers, and what that restart waits for.
 
-use super::needs::{Need, loaded_view, of_group};
+use super::fixtures::{causes_and_waits, change_spec, needs_of, split_group, unlinked_mode};
+use super::needs::loaded_view;
+use crate::controller::discovery::decide::decide;
 use crate::controller::model::options::{AddressMode, Options, RestartMode};
 use crate::controller::model::snapshot::{AssumedLoad, Cause, Snapshot, Validator};
 use crate::controller::peering::groups::form;
-use crate::controller::samples::{
-    at, member, member_record, pod_mut, published_list, snapshot, with_list, workload_mut,
-};
-use crate::peers::{NodeId, Report, View};
+use crate::controller::samples::{at, member, member_record, pod_mut, snapshot, workload_mut};
+use crate::peers::{Report, View};
 
-pub(super) const FOUR: [(&str, &str); 4] = [
-    ("a", "10.0.0.1"),
-    ("b", "10.0.0.2"),
-    ("c", "10.0.0.3"),
-    ("d", "10.0.0.4"),
-];
-
-/// A split group of four: each member found no list at its start, and the list has been complete for long since.
-pub(super) fn lost() -> Snapshot {
-    let members = FOUR.map(|(name, ip)| {
-        let mut validator = member(name, ip);
-        pod_mut(&mut validator).rendered = Some(at(0));
-        pod_mut(&mut validator).report = Some(Report::of_nothing());
-        validator
-    });
-    with_list(snapshot(members.into()), published_list(&FOUR))
-}
-
-pub(super) fn options() -> Options {
-    Options {
-        restart: RestartMode::Unlinked,
-        ..Options::default()
-    }
-}
-
-/// The description of a need's wait.
-pub(super) fn waits(need: &Need) -> Option<String> {
-    need.wait.as_ref().map(|wait| wait.reason().to_owned())
+/// Asserts that the most urgent need of validator `a` is a restart for its spec, with this wait.
+#[track_caller]
+fn assert_spec_change_wait(case: &str, snapshot: &Snapshot, options: &Options, wait: Option<&str>) {
+    let needs = needs_of(snapshot, options, "a");
+    assert_eq!(causes_and_waits(&needs)[0], (Cause::SpecChanged, wait), "{case}");
 }
 
 #[test]
-fn the_loaded_view_is_the_report_or_the_assumed_load_of_this_pod() {
-    let noted = |pod_uid: &str| AssumedLoad {
+fn loaded_view_is_the_report_or_an_assumption_if_pod_cannot_report() {
+    let assumed_for = |pod_uid: &str| AssumedLoad {
         pod_uid: pod_uid.to_owned(),
         view: View::empty(),
     };
     let mut validator = member("a", "10.0.0.1");
-    workload_mut(&mut validator).assumed = Some(noted("a-pod"));
-    assert_eq!(loaded_view(&validator), None, "it can report, and has not");
+    workload_mut(&mut validator).assumed = Some(assumed_for("a-pod"));
+
+    // While the pod can report, the assumption is ignored.
+    assert_eq!(loaded_view(&validator), None, "no report yet");
     pod_mut(&mut validator).report = Some(Report::of_nothing());
     assert_eq!(loaded_view(&validator), Some(&View::empty()));
     pod_mut(&mut validator).report = Some(Report::Unreadable);
-    assert_eq!(loaded_view(&validator), None);
+    assert_eq!(loaded_view(&validator), None, "unreadable report");
+
+    // Otherwise the assumption counts, but only for the current pod.
     workload_mut(&mut validator).reports = false;
     assert_eq!(loaded_view(&validator), Some(&View::empty()));
-    workload_mut(&mut validator).assumed = Some(noted("the pod before"));
-    assert_eq!(loaded_view(&validator), None);
-    workload_mut(&mut validator).assumed = Some(noted("a-pod"));
+    workload_mut(&mut validator).assumed = Some(assumed_for("the pod before"));
+    assert_eq!(loaded_view(&validator), None, "earlier pod");
+    workload_mut(&mut validator).assumed = Some(assumed_for("a-pod"));
     pod_mut(&mut validator).deleting = true;
-    assert_eq!(loaded_view(&validator), None);
+    assert_eq!(loaded_view(&validator), None, "terminating pod");
 }
 
 #[test]
-fn dns_addresses_keep_their_port_without_a_pod() {
+fn dns_address_keeps_port_of_last_pod_and_falls_back_to_the_spec() {
     let options = Options {
         address_mode: AddressMode::Dns,
         ..Options::default()
     };
-    let port = |change: fn(&mut Validator)| {
+    type Change = fn(&mut Validator);
+    let never_had_pod: Change = |node| {
+        node.pod = None;
+        workload_mut(node).member = None;
+    };
+    let cases: [(&str, Change, u16); 4] = [
+        ("pod runs", |_| {}, 11625),
+        ("pod is lost", |node| node.pod = None, 11625),
+        ("pod declares no port", |node| pod_mut(node).port = None, 11700),
+        ("no pod yet", never_had_pod, 11700),
+    ];
+
+    for (case, change, expected) in cases {
         let mut validator = member("a", "10.0.0.1");
         validator.spec_port = 11700;
         change(&mut validator);
         let snapshot = snapshot(vec![validator]);
-        form(&snapshot, &options)[0].members[0].record.port
-    };
-    assert_eq!(port(|_| {}), 11625, "that of the pod");
-    assert_eq!(port(|node| node.pod = None), 11625, "that of the pod that was lost");
-    assert_eq!(
-        port(|node| pod_mut(node).port = None),
-        11700,
-        "that of the spec, where the pod declares none"
-    );
-    let joins = |node: &mut Validator| {
-        node.pod = None;
-        workload_mut(node).member = None;
-    };
-    assert_eq!(port(joins), 11700, "that of the spec, before there was a pod");
+
+        assert_eq!(form(&snapshot, &options)[0].members[0].record.port, expected, "{case}");
+    }
 }
 
 #[test]
-fn the_grace_period_ends_where_only_the_status_remembers() {
-    let options = Options::default();
-    let members = |second: Option<i64>| {
+fn loss_of_pod_is_recorded_in_status_only_for_foreign_stateful_set() {
+    for (is_managed, expected) in [(false, Some(("10.0.0.2:11625".to_owned(), at(1000)))), (true, None)] {
+        let mut validator = member("b", "10.0.0.2");
+        validator.pod = None;
+        workload_mut(&mut validator).ours = is_managed;
+
+        let plan = decide(&snapshot(vec![validator.clone()]), &Options::default());
+
+        let lost = plan.reports[&validator.id].peers.lost.clone();
+        assert_eq!(lost.map(|lost| (lost.address, lost.since.0)), expected);
+    }
+}
+
+#[test]
+fn address_expires_after_grace_period_when_only_status_records_loss() {
+    for (case, stored_loss, expected_loss, address_count) in [
+        ("grace period begins", None, 1000, 2),
+        ("grace period continues", Some(800), 800, 2),
+        ("grace period is over", Some(700), 700, 1),
+        ("timestamp from a fast clock is reset", Some(4600), 1000, 2),
+    ] {
         let mut foreign = member("b", "10.0.0.2");
         foreign.pod = None;
         workload_mut(&mut foreign).ours = false;
         workload_mut(&mut foreign).member = None;
         foreign.mirror = Some(member_record("10.0.0.2"));
-        foreign.mirror.as_mut().unwrap().lost = second.map(at);
+        foreign.mirror.as_mut().unwrap().lost = stored_loss.map(at);
         let snapshot = snapshot(vec![member("a", "10.0.0.1"), foreign]);
-        let group = form(&snapshot, &options).remove(0);
-        let lost = group.members[1].record.lost;
-        (lost, group.list.addresses().len(), group.list.members.len())
-    };
-    let lost_in_status = |ours: bool| {
-        let mut foreign = member("b", "10.0.0.2");
-        foreign.pod = None;
-        workload_mut(&mut foreign).ours = ours;
-        let plan = crate::controller::discovery::decide::decide(&snapshot(vec![foreign.clone()]), &options);
-        let lost = plan.reports[&foreign.id].peers.lost.clone();
-        lost.map(|lost| (lost.address, lost.since.0))
-    };
-    assert_eq!(lost_in_status(false), Some(("10.0.0.2:11625".to_owned(), at(1000))));
-    assert_eq!(lost_in_status(true), None, "its StatefulSet remembers");
-    assert_eq!(members(None), (Some(at(1000)), 2, 2), "it begins");
-    assert_eq!(members(Some(800)), (Some(at(800)), 2, 2), "it lasts");
-    assert_eq!(members(Some(700)), (Some(at(700)), 1, 2), "it is over");
-    assert_eq!(
-        members(Some(4600)),
-        (Some(at(1000)), 2, 2),
-        "by a wrong clock: it starts again"
-    );
-}
 
-/// Changes the spec of a validator.
-fn changed(validator: &mut Validator) {
-    validator.spec_hash = Some("new".to_owned());
-    workload_mut(validator).spec_hash = Some("old".to_owned());
-}
+        let group = form(&snapshot, &Options::default()).remove(0);
 
-pub(super) fn needs_of(snapshot: &Snapshot, options: &Options, name: &str) -> Vec<(Cause, Option<String>)> {
-    let groups = form(snapshot, options);
-    let mut needs = of_group(snapshot, options, &groups[0]);
-    let needs = needs.remove(&NodeId::new("stellar", name)).unwrap_or_default();
-    needs.iter().map(|need| (need.cause, waits(need))).collect()
-}
-
-#[test]
-fn a_spec_waits_for_a_seed_that_another_pod_still_runs_with() {
-    let mut snapshot = lost();
-    changed(&mut snapshot.validators[0]);
-    assert_eq!(needs_of(&snapshot, &options(), "a")[0], (Cause::SpecChanged, None));
-    snapshot.validators[0].seed_held_by = Some("b-0".to_owned());
-    let held = Some("the new seed is still used by another validator's pod or pod template".to_owned());
-    assert_eq!(needs_of(&snapshot, &options(), "a")[0], (Cause::SpecChanged, held));
-    // A restart for its peers keeps its template.
-    workload_mut(&mut snapshot.validators[0]).spec_hash = Some("new".to_owned());
-    assert_eq!(needs_of(&snapshot, &options(), "a"), [(Cause::NotLinked, None)]);
-}
-
-#[test]
-fn a_pod_that_mounts_another_list_is_not_restarted_to_read_that_again() {
-    for options in [options(), Options::default()] {
-        let mut snapshot = lost();
-        assert_ne!(needs_of(&snapshot, &options, "a"), []);
-        pod_mut(&mut snapshot.validators[0]).list = Some("stellar-peers".to_owned());
-        assert_ne!(needs_of(&snapshot, &options, "a"), []);
-        pod_mut(&mut snapshot.validators[0]).list = Some("another".to_owned());
-        assert_eq!(needs_of(&snapshot, &options, "a"), []);
-        assert_ne!(needs_of(&snapshot, &options, "b"), []);
-        changed(&mut snapshot.validators[0]);
-        assert_eq!(needs_of(&snapshot, &options, "a"), [(Cause::SpecChanged, None)]);
+        assert_eq!(group.members[1].record.lost, Some(at(expected_loss)), "{case}");
+        assert_eq!(group.list.addresses().len(), address_count, "{case}");
+        assert_eq!(group.list.members.len(), 2, "{case}");
     }
 }
 
 #[test]
-fn a_list_that_cannot_be_written_delays_a_new_version_only_for_a_while() {
-    let options = Options::default();
-    for (second, expected) in [
-        (960, Some("waiting for the operator to write the peer list".to_owned())),
-        (300, None),
-    ] {
-        let mut snapshot = lost();
-        snapshot.lists.values_mut().for_each(|list| {
-            list.data.clear();
-            list.list = None;
-        });
+fn spec_change_waits_while_another_pod_uses_the_new_seed() {
+    let options = unlinked_mode();
+    let mut snapshot = split_group();
+    change_spec(&mut snapshot.validators[0]);
+    assert_spec_change_wait("seed is free", &snapshot, &options, None);
+
+    snapshot.validators[0].seed_held_by = Some("b-0".to_owned());
+    let expected = "the new seed is still used by another validator's pod or pod template";
+    assert_spec_change_wait("seed is in use", &snapshot, &options, Some(expected));
+
+    // A restart for peers keeps the template, so it does not wait.
+    workload_mut(&mut snapshot.validators[0]).spec_hash = Some("new".to_owned());
+    let needs = needs_of(&snapshot, &options, "a");
+    assert_eq!(causes_and_waits(&needs), [(Cause::NotLinked, None)]);
+}
+
+#[test]
+fn pod_that_mounts_another_list_is_not_restarted_for_peers() {
+    for options in [unlinked_mode(), Options::default()] {
+        let mode = options.restart;
+        let needs_restart = |snapshot: &Snapshot, name: &str| !needs_of(snapshot, &options, name).is_empty();
+        let mut snapshot = split_group();
+        assert!(needs_restart(&snapshot, "a"), "{mode:?}");
+        pod_mut(&mut snapshot.validators[0]).list = Some("stellar-peers".to_owned());
+        assert!(needs_restart(&snapshot, "a"), "{mode:?}");
+
+        pod_mut(&mut snapshot.validators[0]).list = Some("another".to_owned());
+        assert!(!needs_restart(&snapshot, "a"), "{mode:?}");
+        assert!(needs_restart(&snapshot, "b"), "{mode:?}");
+
+        change_spec(&mut snapshot.validators[0]);
+        let needs = needs_of(&snapshot, &options, "a");
+        assert_eq!(causes_and_waits(&needs), [(Cause::SpecChanged, None)], "{mode:?}");
+    }
+}
+
+#[test]
+fn unwritten_peer_list_delays_spec_change_only_for_a_while() {
+    let unwritten = "waiting for the operator to write the peer list";
+
+    for (case, changed_at, expected) in [("recent change", 960, Some(unwritten)), ("old change", 300, None)] {
+        let mut snapshot = split_group();
+        for published in snapshot.lists.values_mut() {
+            published.data.clear();
+            published.list = None;
+        }
         for validator in &mut snapshot.validators {
-            changed(validator);
-            validator.changed = Some(at(second));
+            change_spec(validator);
+            validator.changed = Some(at(changed_at));
             pod_mut(validator).voting_since = Some(at(0));
         }
-        assert_eq!(needs_of(&snapshot, &options, "a")[0], (Cause::SpecChanged, expected));
+
+        assert_spec_change_wait(case, &snapshot, &Options::default(), expected);
     }
 }
 
 #[test]
-fn an_approval_is_for_one_exact_change() {
+fn manual_mode_accepts_only_approval_with_hash_of_pending_change() {
     let manual = Options {
         restart: RestartMode::Manual,
         ..Options::default()
     };
-    let mut snapshot = lost();
-    changed(&mut snapshot.validators[0]);
-    let need = |snapshot: &Snapshot| {
-        let groups = form(snapshot, &manual);
-        let mut needs = of_group(snapshot, &manual, &groups[0]);
-        needs.remove(&NodeId::new("stellar", "a")).unwrap().remove(0)
-    };
+    let mut snapshot = split_group();
+    change_spec(&mut snapshot.validators[0]);
+    let need = |snapshot: &Snapshot| needs_of(snapshot, &manual, "a").remove(0);
     assert!(need(&snapshot).wait.is_some());
+
     snapshot.validators[0].approved = Some("forged".to_owned());
     assert!(need(&snapshot).wait.is_some());
+
     snapshot.validators[0].approved = Some(need(&snapshot).hash);
     assert_eq!(need(&snapshot).wait, None);
 }
 
 #[test]
-fn a_new_validator_that_waits_for_a_seed_blocks_no_other() {
-    let mut snapshot = lost();
-    changed(&mut snapshot.validators[0]);
+fn spec_change_waits_for_newcomer_unless_newcomer_waits_for_its_seed() {
+    let mut snapshot = split_group();
+    change_spec(&mut snapshot.validators[0]);
     pod_mut(&mut snapshot.validators[0]).voting_since = Some(at(0));
-    let mut comes = member("e", "10.0.0.5");
-    comes.created = at(999);
-    comes.pod = None;
-    comes.workload = None;
-    snapshot.validators.push(comes.into());
-    let waits = |snapshot: &Snapshot| needs_of(snapshot, &Options::default(), "a")[0].1.clone();
+    let mut newcomer = member("e", "10.0.0.5");
+    newcomer.created = at(999);
+    newcomer.pod = None;
+    newcomer.workload = None;
+    snapshot.validators.push(newcomer.into());
+
     let expected = "waiting for stellar/e, which has not joined its group yet";
-    assert_eq!(waits(&snapshot).as_deref(), Some(expected));
+    assert_spec_change_wait("seed is free", &snapshot, &Options::default(), Some(expected));
+
     snapshot.validators[4].seed_held_by = Some("a-0".to_owned());
-    assert_eq!(waits(&snapshot), None);
+    assert_spec_change_wait("seed is in use", &snapshot, &Options::default(), None);
 }

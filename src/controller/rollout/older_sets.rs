@@ -92,16 +92,17 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_is_larger_than_any_set_is_not_judged() {
-        let one = validator('a', Some("abc"));
-        assert!(halt_warning(&[&one; MAX_GENERATED_VALIDATORS], &[]).is_some());
-        assert_eq!(halt_warning(&[&one; MAX_GENERATED_VALIDATORS + 1], &[]), None);
+    fn halt_warning_is_skipped_for_group_larger_than_any_generated_set() {
+        let voter = validator('a', Some("abc"));
+
+        assert!(halt_warning(&[&voter; MAX_GENERATED_VALIDATORS], &[]).is_some());
+        assert_eq!(halt_warning(&[&voter; MAX_GENERATED_VALIDATORS + 1], &[]), None);
     }
 
     #[test]
-    fn each_validator_is_judged_by_the_set_that_it_runs_with() {
-        // The old and the new set; who votes with each; and what the first that stops needs.
-        for (old, new, with_old, with_new, expected) in [
+    fn halt_warning_checks_each_validator_against_the_set_it_runs_with() {
+        // Each letter is a validator.
+        for (old_set, new_set, voting_with_old, voting_with_new, expected) in [
             ("abc", "abcd", "bcd", "", Some("stellar/b needs 3 of its 3 members")),
             ("abc", "abcd", "c", "ad", Some("stellar/c needs 3 of its 3 members")),
             ("abc", "abcd", "", "abd", None),
@@ -110,20 +111,20 @@ mod tests {
             ("abcd", "abcde", "cd", "ae", None),
             ("abcd", "abcde", "", "", None),
         ] {
-            let mut voting: Vec<Validator> = with_old.chars().map(|name| validator(name, Some(new))).collect();
-            for one in &mut voting {
-                pod_mut(one).has_older_quorum_set = true;
+            let case = format!("{voting_with_old:?} vote with {old_set}, {voting_with_new:?} with {new_set}");
+            let with_new_set = |name| validator(name, Some(new_set));
+            let mut voters: Vec<Validator> = voting_with_old.chars().map(with_new_set).collect();
+            for voter in &mut voters {
+                pod_mut(voter).has_older_quorum_set = true;
             }
-            voting.extend(with_new.chars().map(|name| validator(name, Some(new))));
-            let voting: Vec<&Validator> = voting.iter().collect();
-            let volumes: Vec<Volume> = with_old.chars().map(|name| volume(name, old)).collect();
-            let expected = expected.map(|needs| format!("{HALT_WARNING}: the quorum set of {needs}"));
-            assert_eq!(halt_warning(&voting, &volumes), expected, "{old} {new} {with_old}");
-            assert_eq!(
-                halt_warning(&voting, &[]),
-                None,
-                "a set that is not known halts nothing"
-            );
+            voters.extend(voting_with_new.chars().map(with_new_set));
+            let voters: Vec<&Validator> = voters.iter().collect();
+            let volumes: Vec<Volume> = voting_with_old.chars().map(|name| volume(name, old_set)).collect();
+
+            let expected = expected.map(|reason| format!("{HALT_WARNING}: the quorum set of {reason}"));
+            assert_eq!(halt_warning(&voters, &volumes), expected, "{case}");
+            // Without the volumes, the old sets are unknown.
+            assert_eq!(halt_warning(&voters, &[]), None, "{case}");
         }
     }
 }

@@ -1,8 +1,11 @@
-//! Tests: quorum sets decide whom the others can spare, where they are known.
+//! Tests that quorum sets decide whether the network can spare a validator for a restart.
+//!
+//! In each test, the first validator has a spec change, and the time is second 1000.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::fixtures::{stop_voting, without_override};
 use super::plan::SlotPlan;
 use crate::controller::discovery::decide::{Plan, decide};
 use crate::controller::model::options::{Options, QuorumGuard};
@@ -11,7 +14,11 @@ use crate::controller::samples::{at, list_id, member, pod_mut, published_list, s
 use crate::core_config::QuorumSet;
 use crate::peers::NodeId;
 
-/// A quorum set of validators whose public keys are their names.
+/// The wait when the operator only counts the members that are down, and does not use the quorum sets.
+const WAIT_BY_COUNT: &str =
+    "waiting for stellar/e, which does not vote: stopping another validator could lose the quorum";
+
+/// Returns a quorum set of validators whose public keys are their names.
 fn set(threshold: usize, keys: &str) -> Arc<QuorumSet> {
     Arc::new(QuorumSet {
         threshold,
@@ -20,8 +27,8 @@ fn set(threshold: usize, keys: &str) -> Arc<QuorumSet> {
     })
 }
 
-/// Voting members with one quorum set, none of which has a change.
-fn voting<const N: usize>(names: [&str; N], set: &Arc<QuorumSet>) -> Vec<Validator> {
+/// Returns voting members that share a quorum set and have no spec change.
+fn voting_members<const N: usize>(names: [&str; N], set: &Arc<QuorumSet>) -> Vec<Validator> {
     let members = names.iter().zip(1..).map(|(name, number)| {
         let mut validator = member(name, &format!("10.0.0.{number}"));
         validator.public_key = Some((*name).to_owned());
@@ -41,194 +48,196 @@ fn options() -> Options {
     }
 }
 
-fn decided(mut all: Vec<Validator>, options: &Options) -> Plan {
-    // Only the first one has a change.
-    workload_mut(&mut all[0]).spec_hash = Some("old".to_owned());
-    let listed = all.iter().filter(|one| one.id.namespace == "stellar" && !one.suspended);
-    let listed = listed.filter_map(|one| Some((one.id.name.clone(), one.pod.as_ref()?.ip.clone()?)));
+/// Changes the first validator's spec, and plans a cycle.
+fn plan_spec_change(mut validators: Vec<Validator>, options: &Options) -> Plan {
+    workload_mut(&mut validators[0]).spec_hash = Some("old".to_owned());
+    let listed = validators
+        .iter()
+        .filter(|node| node.id.namespace == "stellar" && !node.suspended);
+    let listed = listed.filter_map(|node| Some((node.id.name.clone(), node.pod.as_ref()?.ip.clone()?)));
     let listed: Vec<(String, String)> = listed.collect();
     let listed: Vec<(&str, &str)> = listed.iter().map(|(name, ip)| (name.as_str(), ip.as_str())).collect();
-    decide(&with_list(snapshot(all), published_list(&listed)), options)
+    decide(&with_list(snapshot(validators), published_list(&listed)), options)
 }
 
-fn slots(all: Vec<Validator>, options: &Options) -> SlotPlan {
-    decided(all, options).slots.into_values().next().unwrap()
+fn slot_plan(validators: Vec<Validator>, options: &Options) -> SlotPlan {
+    let plan = plan_spec_change(validators, options);
+    plan.slots.into_values().next().unwrap()
 }
 
-/// Why the first validator gets no slot; `None` if it gets one.
-fn wait_with(all: Vec<Validator>, options: &Options) -> Option<String> {
-    let id = all[0].id.clone();
-    let slots = slots(all, options);
-    let given = slots
+/// Returns why the first validator gets no slot, or `None` if it gets one.
+fn restart_wait_with(validators: Vec<Validator>, options: &Options) -> Option<String> {
+    let id = validators[0].id.clone();
+    let plan = slot_plan(validators, options);
+
+    let wait = plan.waiting.get(&id).map(|wait| without_override(wait));
+    let has_slot = plan
         .write
         .iter()
         .flat_map(|write| &write.slots)
         .any(|slot| slot.node == id);
-    let waits = slots.waiting.get(&id).map(|wait| without_override(wait));
-    assert_eq!(given, waits.is_none());
-    waits
+    assert_eq!(has_slot, wait.is_none());
+    wait
 }
 
-/// A wait without the command at its end. The simulator types those.
-pub(super) fn without_override(wait: &str) -> String {
-    wait.split("; to restart anyway, ").next().unwrap().to_owned()
-}
-
-fn wait(all: Vec<Validator>) -> Option<String> {
-    wait_with(all, &options())
-}
-
-fn goes_away(validator: &mut Validator) {
-    pod_mut(validator).voting_since = None;
+fn restart_wait(validators: Vec<Validator>) -> Option<String> {
+    restart_wait_with(validators, &options())
 }
 
 #[test]
-fn a_member_that_is_away_counts_by_the_quorum_sets_that_have_it() {
-    let four = set(3, "a b c d");
-    let mut all = voting(["a", "b", "c", "d", "e"], &four);
-    goes_away(&mut all[4]);
-    assert_eq!(wait(all.clone()), None, "no quorum set has it");
-    goes_away(&mut all[3]);
+fn restart_waits_only_for_absent_members_that_are_in_a_quorum_set() {
+    let mut validators = voting_members(["a", "b", "c", "d", "e"], &set(3, "a b c d"));
+
+    stop_voting(&mut validators[4]);
+    assert_eq!(restart_wait(validators.clone()), None, "e is in no quorum set");
+
+    stop_voting(&mut validators[3]);
     let expected = "waiting for stellar/d, which does not vote: the quorum set of stellar/b needs 3 of its 4 members";
-    assert_eq!(wait(all.clone()).as_deref(), Some(expected));
-    all[3].suspended = true;
+    assert_eq!(restart_wait(validators.clone()).as_deref(), Some(expected));
+
+    validators[3].suspended = true;
+    let wait = restart_wait(validators).unwrap();
+    assert!(wait.starts_with("waiting for stellar/d, which is suspended"), "{wait}");
+}
+
+#[test]
+fn set_that_tolerates_no_failure_allows_restart_only_while_all_vote() {
+    let mut validators = voting_members(["a", "b", "c"], &set(3, "a b c"));
+    assert_eq!(restart_wait(validators.clone()), None);
+
+    stop_voting(&mut validators[2]);
+    assert!(restart_wait(validators).is_some(), "a restart would prolong the halt");
+}
+
+#[test]
+fn external_validators_count_as_voting_only_when_local_votes_prove_it() {
+    // `a` and `b` could not be voting without the external validators.
+    let mut validators = voting_members(["a", "b", "c"], &set(3, "a b x y z"));
+    stop_voting(&mut validators[2]);
+    assert_eq!(restart_wait(validators), None);
+
+    // `a` to `d` are a quorum by themselves, so nothing shows that `x` votes.
+    let mut validators = voting_members(["a", "b", "c", "d", "e"], &set(4, "a b c d e x"));
+    stop_voting(&mut validators[4]);
+    assert!(restart_wait(validators).is_some());
+}
+
+#[test]
+fn restart_waits_a_limited_time_for_newcomer_with_unknown_key() {
+    let mut validators = voting_members(["a", "b", "c", "d"], &set(3, "a b c d"));
+    validators[3].public_key = None;
+    validators[3].created = at(900);
+    workload_mut(&mut validators[3]).member = None;
+    validators[3].pod = None;
+
+    let wait = restart_wait(validators.clone()).unwrap();
     assert!(
-        wait(all)
-            .unwrap()
-            .starts_with("waiting for stellar/d, which is suspended")
+        wait.starts_with("waiting for stellar/d, which has not joined"),
+        "{wait}"
     );
+
+    validators[3].created = at(0);
+    assert_eq!(restart_wait(validators), None, "the wait has expired");
 }
 
 #[test]
-fn a_quorum_set_that_tolerates_nothing_holds_up_nobody_unless_one_is_away() {
-    let all = voting(["a", "b", "c"], &set(3, "a b c"));
-    assert_eq!(wait(all.clone()), None);
-    let mut one_away = all;
-    goes_away(&mut one_away[2]);
-    assert!(
-        wait(one_away).is_some(),
-        "the network halts already, and longer with two down"
-    );
-}
+fn any_absent_member_blocks_restart_when_quorum_sets_are_not_usable() {
+    let mut validators = voting_members(["a", "b", "c", "d", "e"], &set(3, "a b c d"));
+    stop_voting(&mut validators[4]);
+    assert_eq!(restart_wait(validators.clone()), None);
 
-#[test]
-fn validators_of_no_stellar_node_count_as_voting_where_they_are_needed() {
-    // Two of the five run here: the others have to vote, or these would not.
-    let mut all = voting(["a", "b", "c"], &set(3, "a b x y z"));
-    goes_away(&mut all[2]);
-    assert_eq!(wait(all), None);
-    // Four of the five are needed, and four vote here: nothing shows that the fifth exists.
-    let mut all = voting(["a", "b", "c", "d", "e"], &set(4, "a b c d e x"));
-    goes_away(&mut all[4]);
-    assert!(wait(all).is_some());
-}
-
-#[test]
-fn a_newcomer_that_has_not_reported_its_key_may_be_any_that_is_missing() {
-    let mut all = voting(["a", "b", "c", "d"], &set(3, "a b c d"));
-    all[3].public_key = None;
-    all[3].created = at(900);
-    workload_mut(&mut all[3]).member = None;
-    all[3].pod = None;
-    let waits = wait(all.clone()).unwrap();
-    assert!(
-        waits.starts_with("waiting for stellar/d, which has not joined"),
-        "{waits}"
-    );
-    all[3].created = at(0);
-    assert_eq!(wait(all), None, "it was waited for long enough");
-}
-
-#[test]
-fn members_are_counted_where_a_key_or_a_quorum_set_is_not_known_or_is_not_to_decide() {
-    let mut all = voting(["a", "b", "c", "d", "e"], &set(3, "a b c d"));
-    goes_away(&mut all[4]);
-    assert_eq!(wait(all.clone()), None);
-    let counted = "waiting for stellar/e, which does not vote: stopping another validator could lose the quorum";
-    let changes: [fn(&mut [Validator]); 4] = [
-        |all| all[0].public_key = None,
-        |all| all[4].public_key = None,
-        |all| all[1].quorum_set = None,
-        |all| {
-            all[1].quorum_set = Some(Arc::new(QuorumSet {
-                threshold: 1,
-                validators: vec!["a".to_owned(); 100_001],
-                inner: Vec::new(),
-            }));
-        },
+    type Change = fn(&mut [Validator]);
+    let cases: [(&str, Change); 4] = [
+        ("own key is unknown", |nodes| nodes[0].public_key = None),
+        ("absent member's key is unknown", |nodes| nodes[4].public_key = None),
+        ("a quorum set is unknown", |nodes| nodes[1].quorum_set = None),
+        ("a quorum set is too large", |nodes| {
+            nodes[1].quorum_set = Some(set(1, &vec!["a"; 100_001].join(" ")));
+        }),
     ];
-    for change in changes {
-        let mut all = all.clone();
-        change(&mut all);
-        assert_eq!(wait(all).as_deref(), Some(counted));
+    for (case, change) in cases {
+        let mut validators = validators.clone();
+        change(&mut validators);
+        assert_eq!(restart_wait(validators).as_deref(), Some(WAIT_BY_COUNT), "{case}");
     }
+
     for quorum_guard in [QuorumGuard::Warn, QuorumGuard::Off] {
         let options = Options {
             quorum_guard,
             ..options()
         };
-        assert_eq!(wait_with(all.clone(), &options).as_deref(), Some(counted));
+        let wait = restart_wait_with(validators.clone(), &options);
+        assert_eq!(wait.as_deref(), Some(WAIT_BY_COUNT), "{quorum_guard:?}");
     }
 }
 
 #[test]
-fn a_quorum_set_of_another_namespace_holds_up_a_restart_only_for_a_while() {
-    let with = |changed: i64| {
-        let mut all = voting(["a", "b"], &set(1, "a b"));
-        let mut tenants = voting(["s", "t"], &set(2, "a s t"));
+fn quorum_set_in_another_namespace_blocks_restart_only_until_deadline() {
+    let wait_for_change_at = |changed: i64| {
+        let mut validators = voting_members(["a", "b"], &set(1, "a b"));
+        let mut tenants = voting_members(["s", "t"], &set(2, "a s t"));
         for tenant in &mut tenants {
             tenant.id = NodeId::new("tenant", tenant.id.name.clone());
             tenant.list = list_id("tenant");
         }
-        goes_away(&mut tenants[1]);
-        all.extend(tenants);
-        all[0].changed = Some(at(changed));
-        wait(all)
+        stop_voting(&mut tenants[1]);
+        validators.extend(tenants);
+        validators[0].changed = Some(at(changed));
+        restart_wait(validators)
     };
+
     let expected = format!(
         "waiting for tenant/t, which does not vote: the quorum set of tenant/s needs 2 of its 3 members; waiting until {} at the \
          latest",
         at(1001)
     );
-    assert_eq!(with(401), Some(expected));
-    assert_eq!(with(400), None);
-    assert_eq!(with(5_000), None, "a clock was wrong");
+    assert_eq!(wait_for_change_at(401), Some(expected));
+    assert_eq!(wait_for_change_at(400), None, "the deadline has passed");
+    assert_eq!(wait_for_change_at(5_000), None, "timestamp from a fast clock");
 }
 
 #[test]
-fn members_are_counted_until_the_pods_have_the_new_quorum_sets() {
-    let with = |changed: i64| {
-        let mut all = voting(["a", "b", "c", "d", "e"], &set(3, "a b c d"));
-        goes_away(&mut all[4]);
-        for validator in &mut all[..4] {
+fn any_absent_member_delays_restart_while_pods_have_older_quorum_sets() {
+    let wait_for_change_at = |changed: i64| {
+        let mut validators = voting_members(["a", "b", "c", "d", "e"], &set(3, "a b c d"));
+        stop_voting(&mut validators[4]);
+        for validator in &mut validators[..4] {
             pod_mut(validator).has_older_quorum_set = true;
             validator.changed = Some(at(changed));
         }
-        wait(all)
+        restart_wait(validators)
     };
-    // The set in their pods may need the fifth.
-    let counted = "waiting for stellar/e, which does not vote: stopping another validator could lose the quorum";
-    assert_eq!(with(900).as_deref(), Some(counted));
-    assert_eq!(with(300), None, "the new sets may be what does without it");
+
+    // The older sets may need `e`. The wait is limited, because the new sets may be meant to drop `e`.
+    assert_eq!(wait_for_change_at(900).as_deref(), Some(WAIT_BY_COUNT));
+    assert_eq!(wait_for_change_at(300), None);
 }
 
 #[test]
-fn what_validators_outside_of_the_cluster_tolerate_is_not_known() {
-    let all = voting(["a", "b", "c", "d"], &set(4, "a b c d partner"));
-    assert_eq!(decided(all, &options()).group_metrics[0].tolerated, None);
+fn tolerated_failures_metric_is_unknown_with_external_validators() {
+    let validators = voting_members(["a", "b", "c", "d"], &set(4, "a b c d partner"));
+
+    assert_eq!(
+        plan_spec_change(validators, &options()).group_metrics[0].tolerated,
+        None
+    );
 }
 
 #[test]
-fn the_failures_that_a_group_tolerates_are_counted_by_its_quorum_sets() {
-    let tolerated = |all| decided(all, &options()).group_metrics[0].tolerated;
-    let mut all = voting(["a", "b", "c", "d", "e", "f", "g"], &set(5, "a b c d e f g"));
-    assert_eq!(tolerated(all.clone()), Some(2));
-    goes_away(&mut all[6]);
-    assert_eq!(tolerated(all.clone()), Some(1));
-    all[5].suspended = true;
-    assert_eq!(tolerated(all.clone()), Some(0));
-    all.iter_mut().for_each(goes_away);
-    assert_eq!(tolerated(all.clone()), Some(0), "none votes");
-    all[1].public_key = None;
-    assert_eq!(tolerated(all), None);
+fn tolerated_failures_metric_drops_as_validators_stop_voting() {
+    let tolerated = |validators| plan_spec_change(validators, &options()).group_metrics[0].tolerated;
+    let mut validators = voting_members(["a", "b", "c", "d", "e", "f", "g"], &set(5, "a b c d e f g"));
+    assert_eq!(tolerated(validators.clone()), Some(2));
+
+    stop_voting(&mut validators[6]);
+    assert_eq!(tolerated(validators.clone()), Some(1));
+
+    validators[5].suspended = true;
+    assert_eq!(tolerated(validators.clone()), Some(0));
+
+    validators.iter_mut().for_each(stop_voting);
+    assert_eq!(tolerated(validators.clone()), Some(0), "none votes");
+
+    validators[1].public_key = None;
+    assert_eq!(tolerated(validators), None, "a key is unknown");
 }

@@ -1,10 +1,12 @@
-//! Tests: several namespaces share the slots of one network. No namespace blocks the others, and no more validators are
-//! down than allowed.
+//! Tests that namespaces share a network's restart slots fairly, and that no more validators are down than allowed.
+//!
+//! The time is second 1000, and a slot's deadline is 600 seconds after it began.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::plan::{PlannedSlots, SlotPlan};
+use super::fixtures::{change_spec, roll_out_spec, stop_voting};
+use super::plan::SlotPlan;
 use crate::controller::discovery::decide::decide;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Slot, SlotLease, Snapshot, Validator};
@@ -12,35 +14,63 @@ use crate::controller::samples::{self, at, list_id, member, pod_mut, snapshot, w
 use crate::crd::PeerGroup;
 use crate::peers::NodeId;
 
-/// A voting validator in this namespace with a changed spec.
-fn changes(namespace: &str, name: &str) -> Validator {
+/// Returns a voting validator that needs a slot for a spec change.
+fn pending(namespace: &str, name: &str) -> Validator {
     let mut validator = member(name, "10.0.0.1");
     validator.id = NodeId::new(namespace, name);
     validator.uid = format!("{namespace}-{name}");
     validator.list = list_id(namespace);
-    validator.spec_hash = Some("new".to_owned());
-    workload_mut(&mut validator).spec_hash = Some("old".to_owned());
+    change_spec(&mut validator);
     pod_mut(&mut validator).uid = format!("{namespace}-{name}-pod");
     pod_mut(&mut validator).voting_since = Some(at(10));
     validator
 }
 
-/// The same validator, with a pod of its new spec that does not vote.
-fn down(namespace: &str, name: &str) -> Validator {
-    let mut validator = changes(namespace, name);
-    workload_mut(&mut validator).spec_hash = Some("new".to_owned());
-    workload_mut(&mut validator).update_revision = Some("2".to_owned());
-    pod_mut(&mut validator).revision = Some("2".to_owned());
-    pod_mut(&mut validator).uid.push_str("-2");
-    pod_mut(&mut validator).voting_since = None;
+fn pending_and_not_voting(namespace: &str, name: &str) -> Validator {
+    let mut validator = pending(namespace, name);
+    stop_voting(&mut validator);
     validator
 }
 
-fn slot(validator: &Validator, since: i64, voting: bool) -> Slot {
+/// Returns a validator whose pod was replaced for a spec change, and does not vote yet.
+fn restarted(namespace: &str, name: &str) -> Validator {
+    let mut validator = pending_and_not_voting(namespace, name);
+    roll_out_spec(&mut validator);
+    pod_mut(&mut validator).uid.push_str("-2");
+    validator
+}
+
+/// Like [`restarted`], but the new pod does not even serve its peer port.
+fn stuck(namespace: &str, name: &str) -> Validator {
+    let mut validator = restarted(namespace, name);
+    pod_mut(&mut validator).ready = false;
+    validator
+}
+
+/// Returns a voting validator whose new template the StatefulSet controller has not seen yet.
+fn with_unobserved_template(namespace: &str, name: &str) -> Validator {
+    let mut validator = pending(namespace, name);
+    workload_mut(&mut validator).spec_hash = Some("new".to_owned());
+    workload_mut(&mut validator).observed = false;
+    validator
+}
+
+/// Returns a slot whose holder was voting when the slot began.
+fn slot(holder: &Validator, since: i64) -> Slot {
     Slot {
         since: at(since),
-        voting,
-        ..samples::slot(validator)
+        ..samples::slot(holder)
+    }
+}
+
+fn stalled_slot(holder: &Validator) -> Slot {
+    slot(holder, 300)
+}
+
+fn stalled_slot_of_non_voter(holder: &Validator) -> Slot {
+    Slot {
+        voting: false,
+        ..stalled_slot(holder)
     }
 }
 
@@ -51,7 +81,7 @@ fn options() -> Options {
     }
 }
 
-fn seen(validators: Vec<Validator>, lease: SlotLease) -> Snapshot {
+fn with_lease(validators: Vec<Validator>, lease: SlotLease) -> Snapshot {
     let network = validators[0].network.short_hash().to_owned();
     let mut snapshot = snapshot(validators);
     snapshot.slots.insert(
@@ -68,176 +98,166 @@ fn plan(snapshot: &Snapshot) -> SlotPlan {
     decide(snapshot, &options()).slots.into_values().next().unwrap()
 }
 
-fn with_slots(validators: Vec<Validator>, slots: Vec<Slot>) -> SlotPlan {
+fn with_slots(validators: Vec<Validator>, slots: Vec<Slot>) -> Snapshot {
     let lease = SlotLease {
         slots,
         ..SlotLease::default()
     };
-    plan(&seen(validators, lease))
+    with_lease(validators, lease)
 }
 
-fn holders(write: Option<&PlannedSlots>) -> Vec<String> {
-    let slots = write.iter().flat_map(|write| &write.slots);
+/// Returns the holders in the planned write of the Lease, or none if there is no write.
+fn holders(plan: &SlotPlan) -> Vec<String> {
+    let slots = plan.write.iter().flat_map(|write| &write.slots);
     slots.map(|slot| slot.node.to_string()).collect()
 }
 
 #[test]
 fn repeated_changes_of_a_spec_do_not_reset_its_deadline() {
-    let mut again = down("b", "v");
-    again.spec_hash = Some("newer".to_owned());
-    // The time is second 1000, and its slot began at 500.
-    let plan = with_slots(vec![again.clone()], vec![slot(&again, 500, true)]);
-    let renewed = &plan.write.unwrap().slots[0];
-    assert_eq!((renewed.since, renewed.began()), (at(1000), at(500)));
+    let mut holder = restarted("b", "v");
+    holder.spec_hash = Some("newer".to_owned());
+
+    let renewal = plan(&with_slots(vec![holder.clone()], vec![slot(&holder, 500)]));
+
+    let renewed = renewal.write.unwrap().slots.remove(0);
+    assert_eq!(renewed.since, at(1000));
+    assert_eq!(renewed.began(), at(500));
     assert_eq!(renewed.spec_hash.as_deref(), Some("newer"));
-    // At 1100 its deadline has passed, although its slot was renewed at 1000.
-    let renewed = renewed.clone();
-    let lease = SlotLease {
-        slots: vec![renewed],
-        ..SlotLease::default()
-    };
-    let mut later = seen(vec![again, changes("a", "v")], lease);
+
+    // The deadline still counts from second 500.
+    let mut later = with_slots(vec![holder, pending("a", "v")], vec![renewed]);
     later.now = at(1101);
-    assert_eq!(self::plan(&later).stalled.len(), 1);
+    assert_eq!(plan(&later).stalled.len(), 1);
 }
 
 #[test]
-fn the_namespace_whose_last_slot_is_the_longest_ago_goes_first() {
-    // Validators that do not vote go first, but not repeatedly before those of another namespace.
-    let silent = |namespace: &str| {
-        let mut validator = changes(namespace, "v");
-        pod_mut(&mut validator).voting_since = None;
-        validator
-    };
-    let given = |served: &[(&str, i64)]| {
-        let served = served
-            .iter()
-            .map(|(namespace, second)| ((*namespace).to_owned(), at(*second)));
-        let lease = SlotLease {
-            served: served.collect(),
-            ..SlotLease::default()
-        };
-        let plan = plan(&seen(vec![changes("a", "v"), silent("b"), changes("c", "v")], lease));
-        let write = plan.write.unwrap();
-        assert_eq!(write.served.get(&write.slots[0].node.namespace), Some(&at(1000)));
-        holders(Some(&write))
-    };
-    assert_eq!(given(&[]), ["b/v"], "it costs no vote");
-    assert_eq!(given(&[("b", 990)]), ["a/v"]);
-    assert_eq!(given(&[("b", 990), ("a", 995)]), ["c/v"]);
-    assert_eq!(given(&[("b", 990), ("a", 995), ("c", 999)]), ["b/v"]);
-    assert_eq!(given(&[("b", 5_000)]), ["b/v"], "by a clock that was wrong");
-    assert_eq!(given(&[("b", -4_000)]), ["b/v"], "long ago");
+fn least_recently_served_namespace_gets_the_next_slot() {
+    for (case, last_served, expected) in [
+        ("none served, so the non-voting validator wins", vec![], "b"),
+        ("b served", vec![("b", 990)], "a"),
+        ("b and a served", vec![("b", 990), ("a", 995)], "c"),
+        ("all served", vec![("b", 990), ("a", 995), ("c", 999)], "b"),
+        ("b served by a fast clock", vec![("b", 5_000)], "b"),
+        ("b served long ago", vec![("b", -4_000)], "b"),
+    ] {
+        let mut lease = SlotLease::default();
+        for (namespace, second) in last_served {
+            lease.served.insert(namespace.to_owned(), at(second));
+        }
+        let validators = vec![pending("a", "v"), pending_and_not_voting("b", "v"), pending("c", "v")];
+
+        let plan = plan(&with_lease(validators, lease));
+
+        assert_eq!(holders(&plan), [format!("{expected}/v")], "{case}");
+        assert_eq!(plan.write.unwrap().served.get(expected), Some(&at(1000)), "{case}");
+    }
 }
 
 #[test]
-fn a_namespace_goes_last_after_a_slot_without_success() {
-    let mut gone = down("b", "v");
-    gone.suspended = true;
-    let held = slot(&gone, 900, true);
-    let plan = with_slots(vec![gone, changes("b", "w"), changes("c", "v")], vec![held]);
-    assert_eq!(holders(plan.write.as_ref()), ["c/v"]);
+fn namespace_goes_last_after_its_slot_ends_without_success() {
+    let mut suspended = restarted("b", "v");
+    suspended.suspended = true;
+    let slots = vec![slot(&suspended, 900)];
+
+    let plan = plan(&with_slots(
+        vec![suspended, pending("b", "w"), pending("c", "v")],
+        slots,
+    ));
+
+    assert_eq!(holders(&plan), ["c/v"]);
     let expected = ["b", "c"].map(|namespace| (namespace.to_owned(), at(1000)));
     assert_eq!(plan.write.unwrap().served, BTreeMap::from(expected));
 }
 
 #[test]
-fn a_voter_that_is_not_back_after_its_slot_counts_as_down_for_the_network() {
-    let mut stuck = down("a", "v");
-    pod_mut(&mut stuck).ready = false;
-    let held = |voting: bool| slot(&stuck, 300, voting);
-    let waits = |plan: &SlotPlan| plan.waiting.get(&NodeId::new("b", "v")).cloned();
-    let plan = with_slots(vec![stuck.clone(), changes("b", "v")], vec![held(true)]);
-    assert_eq!(plan.write, None, "no validator gets a slot");
+fn stalled_slot_blocks_other_namespaces_only_if_both_validators_voted() {
+    let holder = stuck("a", "v");
+    let plan_with = |slot: Slot, other: Validator| plan(&with_slots(vec![holder.clone(), other], vec![slot]));
+
+    let both_voted = plan_with(stalled_slot(&holder), pending("b", "v"));
+    let holder_did_not_vote = plan_with(stalled_slot_of_non_voter(&holder), pending("b", "v"));
+    let other_does_not_vote = plan_with(stalled_slot(&holder), pending_and_not_voting("b", "v"));
+
+    assert_eq!(both_voted.write, None, "no validator gets a slot");
     let expected = "waiting for a/v, whose restart has not ended within its deadline";
-    assert_eq!(waits(&plan).as_deref(), Some(expected));
-    // A holder that never voted blocks no other namespace beyond its deadline.
-    let plan = with_slots(vec![stuck.clone(), changes("b", "v")], vec![held(false)]);
-    assert_eq!(holders(plan.write.as_ref()), ["a/v", "b/v"]);
-    // A validator that does not vote may still be repaired.
-    let mut silent = changes("b", "v");
-    pod_mut(&mut silent).voting_since = None;
-    let plan = with_slots(vec![stuck.clone(), silent], vec![held(true)]);
-    assert_eq!(holders(plan.write.as_ref()), ["a/v", "b/v"]);
+    assert_eq!(both_voted.waiting[&NodeId::new("b", "v")], expected);
+    assert_eq!(holders(&holder_did_not_vote), ["a/v", "b/v"]);
+    assert_eq!(holders(&other_does_not_vote), ["a/v", "b/v"]);
 }
 
 #[test]
-fn a_stalled_slot_holds_its_own_group_even_where_no_vote_is_at_stake() {
-    let mut stuck = down("a", "v");
-    pod_mut(&mut stuck).ready = false;
-    for (namespace, goes) in [("a", false), ("b", true)] {
-        let mut silent = changes(namespace, "w");
-        pod_mut(&mut silent).voting_since = None;
-        let plan = with_slots(vec![stuck.clone(), silent], vec![slot(&stuck, 300, false)]);
-        assert_eq!(holders(plan.write.as_ref()).contains(&format!("{namespace}/w")), goes);
+fn stalled_slot_blocks_its_own_group_even_when_nobody_votes() {
+    let holder = stuck("a", "v");
+
+    for (namespace, gets_slot) in [("a", false), ("b", true)] {
+        let validators = vec![holder.clone(), pending_and_not_voting(namespace, "w")];
+
+        let plan = plan(&with_slots(validators, vec![stalled_slot_of_non_voter(&holder)]));
+
+        let has_slot = holders(&plan).contains(&format!("{namespace}/w"));
+        assert_eq!(has_slot, gets_slot, "namespace {namespace}");
     }
 }
 
 #[test]
-fn a_pod_about_to_be_replaced_without_a_known_slot_counts_as_down() {
-    let with_lease_since = |created: Option<i64>, change: fn(&mut Validator)| {
-        let mut other = changes("a", "v");
-        workload_mut(&mut other).spec_hash = Some("new".to_owned());
-        workload_mut(&mut other).update_revision = Some("2".to_owned());
-        pod_mut(&mut other).revision = Some("2".to_owned());
-        change(&mut other);
+fn pod_about_to_be_replaced_counts_as_down_even_without_a_slot() {
+    let mut up_to_date = pending("a", "v");
+    roll_out_spec(&mut up_to_date);
+    let mut unobserved = up_to_date.clone();
+    workload_mut(&mut unobserved).observed = false;
+    let mut outdated = up_to_date.clone();
+    pod_mut(&mut outdated).revision = Some("1".to_owned());
+    let mut replaced_manually = outdated.clone();
+    workload_mut(&mut replaced_manually).waits_for_person = true;
+
+    for (case, validator, lease_created, expected_holder) in [
+        ("pod is up to date", &up_to_date, None, Some("a/w")),
+        ("template is not observed yet", &unobserved, None, None),
+        ("pod is outdated", &outdated, None, None),
+        ("only the user replaces the pod", &replaced_manually, None, Some("a/w")),
+        // Other namespaces wait only while the Lease is younger than the deadline.
+        ("Lease is 599 s old", &unobserved, Some(401), None),
+        ("Lease is 600 s old", &unobserved, Some(400), Some("b/v")),
+    ] {
         let lease = SlotLease {
-            created: created.map(at),
+            created: lease_created.map(at),
             ..SlotLease::default()
         };
-        let plan = plan(&seen(vec![other, changes("a", "w"), changes("b", "v")], lease));
-        (
-            holders(plan.write.as_ref()),
-            plan.waiting.get(&NodeId::new("b", "v")).cloned(),
-        )
-    };
-    let about_to_go = |change| with_lease_since(None, change);
-    assert_eq!(about_to_go(|_| {}).0, ["a/w"], "it has what it is to have");
-    let pending: [fn(&mut Validator); 2] = [
-        |other| workload_mut(other).observed = false,
-        |other| pod_mut(other).revision = Some("1".to_owned()),
-    ];
-    for pending in pending {
-        let (given, waits) = about_to_go(pending);
-        assert_eq!(given, [] as [&str; 0]);
-        assert_eq!(
-            waits.as_deref(),
-            Some("waiting for a/v, whose pod is about to be replaced")
-        );
+        let validators = vec![validator.clone(), pending("a", "w"), pending("b", "v")];
+
+        let plan = plan(&with_lease(validators, lease));
+
+        assert_eq!(holders(&plan), expected_holder.as_slice(), "{case}");
+        if expected_holder.is_none() && lease_created.is_none() {
+            let expected = "waiting for a/v, whose pod is about to be replaced";
+            assert_eq!(plan.waiting[&NodeId::new("b", "v")], expected, "{case}");
+        }
     }
-    let (given, _) = about_to_go(|other| {
-        pod_mut(other).revision = Some("1".to_owned());
-        workload_mut(other).waits_for_person = true;
-    });
-    assert_eq!(given, ["a/w"], "when it goes is up to a person");
-    // An unsettled StatefulSet blocks its own namespace, and others only while the Lease is new.
-    let (given, _) = with_lease_since(Some(401), pending[0]);
-    assert_eq!(given, [] as [&str; 0]);
-    let (given, _) = with_lease_since(Some(400), pending[0]);
-    assert_eq!(given, ["b/v"]);
 }
 
 #[test]
-fn a_slot_ends_only_after_this_process_saw_its_holder_vote_long_enough() {
-    let ends = |voted_for: Option<u64>| {
-        let mut back = down("a", "v");
-        // By its node's clock, it has voted for hours.
-        pod_mut(&mut back).voting_since = Some(at(-7_200));
-        pod_mut(&mut back).voted_for = voted_for.map(Duration::from_secs);
-        let held = slot(&back, 900, true);
-        let plan = with_slots(vec![back], vec![held]);
-        (plan.write.is_some(), plan.wake)
+fn slot_ends_only_after_operator_saw_holder_vote_for_min_ready() {
+    let plan_after = |observed_seconds: Option<u64>| {
+        let mut holder = restarted("a", "v");
+        // By its machine's clock, the holder has voted for hours.
+        pod_mut(&mut holder).voting_since = Some(at(-7_200));
+        pod_mut(&mut holder).voted_for = observed_seconds.map(Duration::from_secs);
+        let slots = vec![slot(&holder, 900)];
+        plan(&with_slots(vec![holder], slots))
     };
-    let needed = options().min_ready.as_secs();
-    assert!(ends(Some(needed)).0);
-    assert!(ends(None).0, "without a measurement");
-    let (ended, wake) = ends(Some(needed - 3));
-    assert_eq!((ended, wake), (false, Some(at(1003))), "nothing else may wake it");
+    let min_ready = options().min_ready.as_secs();
+
+    assert!(plan_after(Some(min_ready)).write.is_some());
+    assert!(plan_after(None).write.is_some(), "without a measurement");
+
+    let too_early = plan_after(Some(min_ready - 3));
+    assert_eq!(too_early.write, None);
+    assert_eq!(too_early.wake, Some(at(1003)), "no event triggers the next cycle");
 }
 
 #[test]
-fn joined_lists_are_written_into_the_lease() {
-    let asks = |namespace: &str, other: &str| {
+fn joined_peer_lists_are_recorded_in_the_lease() {
+    let joining = |namespace: &str, other: &str| {
         let mut validator = member("v", "10.0.0.1");
         validator.id = NodeId::new(namespace, "v");
         validator.uid = namespace.to_owned();
@@ -252,27 +272,25 @@ fn joined_lists_are_written_into_the_lease() {
         cross_namespace_groups: true,
         ..options()
     };
-    let snapshot = seen(vec![asks("a", "b"), asks("b", "a")], SlotLease::default());
+    let snapshot = with_lease(vec![joining("a", "b"), joining("b", "a")], SlotLease::default());
+
     let plan = decide(&snapshot, &options).slots.into_values().next().unwrap();
+
     assert_eq!(plan.write.unwrap().joined, [(list_id("a"), list_id("b"))].into());
 }
 
 #[test]
-fn an_unreadable_holder_counts_as_down_only_in_its_own_namespace() {
-    let gone = down("a", "v");
-    let lease = || SlotLease {
-        slots: vec![slot(&gone, 300, true)],
-        ..SlotLease::default()
-    };
-    let mut snapshot = seen(vec![changes("a", "w"), changes("b", "v")], lease());
-    snapshot.unreadable.insert(gone.id.clone());
-    assert_eq!(holders(plan(&snapshot).write.as_ref()), ["a/v", "b/v"]);
+fn unreadable_holder_counts_as_down_only_in_its_own_namespace() {
+    let holder = restarted("a", "v");
+    let mut snapshot = with_slots(vec![pending("a", "w"), pending("b", "v")], vec![stalled_slot(&holder)]);
+    snapshot.unreadable.insert(holder.id);
+    assert_eq!(holders(&plan(&snapshot)), ["a/v", "b/v"]);
+
     snapshot.validators.pop();
-    assert_eq!(plan(&snapshot).write, None);
+    assert_eq!(plan(&snapshot).write, None, "a/w gets no slot, even without b/v");
 }
 
-/// The plan where two may be down at once.
-fn plan_for_two(snapshot: &Snapshot) -> SlotPlan {
+fn plan_with_max_two_down(snapshot: &Snapshot) -> SlotPlan {
     let options = Options {
         max_unavailable: 2,
         ..options()
@@ -281,61 +299,53 @@ fn plan_for_two(snapshot: &Snapshot) -> SlotPlan {
 }
 
 #[test]
-fn members_not_back_and_members_not_voting_are_added_up() {
-    let mut stuck = down("a", "v");
-    pod_mut(&mut stuck).ready = false;
-    let lease = || SlotLease {
-        slots: vec![slot(&stuck, 300, true)],
-        ..SlotLease::default()
-    };
-    let mut silent = member("w", "10.0.0.2");
-    silent.id = NodeId::new("b", "w");
-    silent.list = list_id("b");
-    let mut all = vec![stuck.clone(), changes("b", "v"), silent];
-    assert_eq!(plan_for_two(&seen(all.clone(), lease())).write, None, "two are down");
-    pod_mut(&mut all[2]).voting_since = Some(at(10));
-    assert_eq!(
-        holders(plan_for_two(&seen(all, lease())).write.as_ref()),
-        ["a/v", "b/v"]
-    );
+fn stalled_holders_and_non_voting_members_add_up_to_max_unavailable() {
+    let holder = stuck("a", "v");
+    let slots = vec![stalled_slot(&holder)];
+    let mut not_voting = member("w", "10.0.0.2");
+    not_voting.id = NodeId::new("b", "w");
+    not_voting.list = list_id("b");
+    let mut snapshot = with_slots(vec![holder, pending("b", "v"), not_voting], slots);
+    assert_eq!(plan_with_max_two_down(&snapshot).write, None, "two are down");
+
+    pod_mut(&mut snapshot.validators[2]).voting_since = Some(at(10));
+    assert_eq!(holders(&plan_with_max_two_down(&snapshot)), ["a/v", "b/v"]);
 }
 
 #[test]
-fn a_holder_about_to_be_replaced_counts_once() {
-    let mut goes = changes("a", "v");
-    workload_mut(&mut goes).spec_hash = Some("new".to_owned());
-    workload_mut(&mut goes).update_revision = Some("2".to_owned());
-    pod_mut(&mut goes).revision = Some("1".to_owned());
-    let lease = SlotLease {
-        slots: vec![slot(&goes, 990, true)],
-        ..SlotLease::default()
-    };
-    let plan = plan_for_two(&seen(vec![goes, changes("b", "v")], lease));
-    assert_eq!(holders(plan.write.as_ref()), ["a/v", "b/v"]);
+fn holder_about_to_be_replaced_counts_as_down_only_once() {
+    let mut holder = pending("a", "v");
+    roll_out_spec(&mut holder);
+    pod_mut(&mut holder).revision = Some("1".to_owned());
+    let slots = vec![slot(&holder, 990)];
+
+    let plan = plan_with_max_two_down(&with_slots(vec![holder, pending("b", "v")], slots));
+
+    assert_eq!(holders(&plan), ["a/v", "b/v"]);
 }
 
+/// The age of the Lease limits how long other namespaces wait for a pod that is about to be replaced.
 #[test]
-fn a_missing_lease_is_created_so_that_its_age_ends_the_wait() {
-    let written = |version: Option<&str>| {
-        let mut goes = changes("a", "v");
-        workload_mut(&mut goes).spec_hash = Some("new".to_owned());
-        workload_mut(&mut goes).observed = false;
+fn missing_lease_is_created_even_when_nobody_gets_a_slot() {
+    for (case, resource_version, is_written) in [("no Lease", None, true), ("Lease exists", Some("1"), false)] {
         let lease = SlotLease {
-            resource_version: version.map(str::to_owned),
+            resource_version: resource_version.map(str::to_owned),
             ..SlotLease::default()
         };
-        plan(&seen(vec![goes, changes("b", "v")], lease)).write.is_some()
-    };
-    assert!(written(None));
-    assert!(!written(Some("1")));
+        let validators = vec![with_unobserved_template("a", "v"), pending("b", "v")];
+
+        let plan = plan(&with_lease(validators, lease));
+
+        assert_eq!(plan.write.is_some(), is_written, "{case}");
+    }
 }
 
 #[test]
-fn a_pod_that_does_not_vote_blocks_no_other_namespace() {
-    let mut goes = changes("a", "v");
-    workload_mut(&mut goes).spec_hash = Some("new".to_owned());
-    workload_mut(&mut goes).observed = false;
-    pod_mut(&mut goes).voting_since = None;
-    let plan = plan(&seen(vec![goes, changes("b", "v")], SlotLease::default()));
-    assert_eq!(holders(plan.write.as_ref()), ["b/v"]);
+fn non_voting_pod_about_to_be_replaced_blocks_no_other_namespace() {
+    let mut not_voting = with_unobserved_template("a", "v");
+    stop_voting(&mut not_voting);
+
+    let plan = plan(&with_slots(vec![not_voting, pending("b", "v")], Vec::new()));
+
+    assert_eq!(holders(&plan), ["b/v"]);
 }
