@@ -151,37 +151,44 @@ mod tests {
     use serde::de::DeserializeOwned;
     use serde_json::json;
 
-    fn node<K: DeserializeOwned>(uid: u32, version: u32, ready: i32) -> K {
+    fn node<K: DeserializeOwned>(uid: u32, resource_version: u32, ready_replicas: i32) -> K {
         serde_json::from_value(json!({
             "apiVersion": labels::API_VERSION,
             "kind": labels::KIND,
-            "metadata": { "name": "v", "namespace": "n", "uid": uid.to_string(), "resourceVersion": version.to_string() },
+            "metadata": {
+                "name": "v", "namespace": "n", "uid": uid.to_string(), "resourceVersion": resource_version.to_string(),
+            },
             "spec": {
                 "nodeType": "Validator", "network": "testnet", "version": "1",
                 "validatorConfig": { "seedSecretRef": "seed" },
             },
-            "status": { "readyReplicas": ready },
+            "status": { "readyReplicas": ready_replicas },
         }))
         .unwrap()
     }
 
     #[test]
-    fn our_last_write_counts_until_the_cache_has_it() {
+    fn freshest_returns_last_write_until_the_watch_catches_up() {
         let (nodes, mut watch) = store();
         let cache = StatusCache::from_cached_nodes(vec![nodes]);
-        let ready = || cache.freshest(&node(1, 9, 1)).status.clone().unwrap().ready_replicas;
-        let write_deleted_nodes = || (100..200).for_each(|uid| cache.wrote(node(uid, 20, 0)));
+        // The ready replicas identify each version of the node. The caller always passes the first version.
+        let freshest_replicas = || cache.freshest(&node(1, 9, 1)).status.clone().unwrap().ready_replicas;
+        let trigger_cleanup = || (100..200).for_each(|deleted_uid| cache.wrote(node(deleted_uid, 20, 0)));
+
         watch.apply_watcher_event(&Event::Apply(node(1, 9, 1)));
-        assert_eq!(ready(), Some(1), "nothing written");
+        assert_eq!(freshest_replicas(), Some(1), "nothing is written yet");
+
         cache.wrote(node(1, 10, 0));
-        write_deleted_nodes();
-        assert_eq!(ready(), Some(0), "the cache is behind");
+        trigger_cleanup();
+        assert_eq!(freshest_replicas(), Some(0), "the watch is behind the write");
+
         watch.apply_watcher_event(&Event::Apply(node(1, 11, 2)));
-        assert_eq!(ready(), Some(2), "the cache has more");
-        write_deleted_nodes();
-        assert_eq!(ready(), Some(2), "a reconcile may still hold the old node");
+        assert_eq!(freshest_replicas(), Some(2), "the watch is ahead of the write");
+        trigger_cleanup();
+        assert_eq!(freshest_replicas(), Some(2), "a reconcile may still have the old node");
+
         watch.apply_watcher_event(&Event::Apply(node(2, 12, 3)));
-        assert_eq!(ready(), Some(1), "the entry is gone, and another node has the name");
-        assert!(cache.written.lock().unwrap().len() < 10);
+        assert_eq!(freshest_replicas(), Some(1), "a new node with the same name is ignored");
+        assert!(cache.written.lock().unwrap().len() < 10, "deleted nodes are forgotten");
     }
 }

@@ -198,7 +198,7 @@ impl Reporting {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_note_has_at_most_a_kilobyte() {
+    fn event_note_is_truncated_to_one_kilobyte_at_a_character_boundary() {
         assert_eq!(super::truncate_note("short".to_owned()), "short");
         assert_eq!(super::truncate_note("€".repeat(400)).len(), 1023);
     }

@@ -129,8 +129,10 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::controller::status::fixtures::describe;
 
-    fn conditions(suspended: bool, replicas: i32, status: &Value) -> Vec<(&'static str, bool, &'static str)> {
+    /// Returns the conditions of a node with this Deployment status, as `TYPE=STATUS REASON`.
+    fn conditions(suspended: bool, replicas: i32, status: &Value) -> Vec<String> {
         let deployment = json!({ "metadata": { "generation": 2 }, "status": status });
         let deployment: Deployment = serde_json::from_value(deployment).unwrap();
         let serving = Serving {
@@ -139,118 +141,83 @@ mod tests {
             endpoint: "http://api.stellar.svc:8000",
             deployment: Some(&deployment),
         };
-        let findings = serving.report().conditions.into_iter();
-        findings
-            .map(|found| (found.condition().as_str(), found.status, found.reason.as_str()))
-            .collect()
+        serving.report().conditions.iter().map(describe).collect()
     }
 
-    fn progress(status: &str, reason: &str) -> Value {
-        json!([{ "type": "Progressing", "status": status, "reason": reason }])
+    const READY: &str = "Ready=true PodsReady";
+    const NOT_READY: &str = "Ready=false PodsNotReady";
+    const NOT_ROLLED_OUT: &str = "Ready=false NotRolledOut";
+    const COMPLETE: &str = "Progressing=false RolloutComplete";
+    const ROLLING_OUT: &str = "Progressing=true RollingOut";
+    const NOT_DEGRADED: &str = "Degraded=false AsExpected";
+
+    /// Returns the status of a Deployment whose rollout has finished, with `ready` of its `pods` Ready.
+    fn finished(pods: i32, ready: i32) -> Value {
+        json!({
+            "observedGeneration": 2, "replicas": pods, "updatedReplicas": pods, "readyReplicas": ready,
+            "conditions": [{ "type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable" }],
+        })
+    }
+
+    /// Returns the status of a Deployment with two old pods that are Ready, and a new pod that is not.
+    fn surging() -> Value {
+        json!({
+            "observedGeneration": 2, "replicas": 3, "updatedReplicas": 1, "readyReplicas": 2,
+            "conditions": [{ "type": "Progressing", "status": "True", "reason": "ReplicaSetUpdated" }],
+        })
     }
 
     #[test]
-    fn each_state_has_its_three_conditions() {
-        let complete = progress("True", "NewReplicaSetAvailable");
-        let rolling = progress("True", "ReplicaSetUpdated");
-        let status = |observed: i64, all: i32, updated: i32, ready: i32, conditions: &Value| {
-            json!({
-                "observedGeneration": observed, "replicas": all, "updatedReplicas": updated, "readyReplicas": ready,
-                "conditions": conditions,
-            })
-        };
-        let (ready, not_ready) = ((true, "PodsReady"), (false, "PodsNotReady"));
-        let not_rolled_out = (false, "NotRolledOut");
-        let (done, moving) = ((false, "RolloutComplete"), (true, "RollingOut"));
-        let fine = (false, "AsExpected");
-        for (what, suspended, replicas, status, expected) in [
-            ("new", false, 2, json!({}), [not_ready, moving, fine]),
-            (
-                "starting",
-                false,
-                2,
-                status(2, 2, 2, 1, &rolling),
-                [not_ready, moving, fine],
-            ),
-            ("at rest", false, 2, status(2, 2, 2, 2, &complete), [ready, done, fine]),
-            (
-                "older than its spec",
-                false,
-                2,
-                status(1, 2, 2, 2, &complete),
-                [not_ready, moving, fine],
-            ),
-            (
-                "rolling, never fewer",
-                false,
-                2,
-                status(2, 3, 1, 2, &rolling),
-                [not_rolled_out, moving, fine],
-            ),
-            (
-                "one lost later",
-                false,
-                2,
-                status(2, 2, 2, 1, &complete),
-                [not_ready, done, fine],
-            ),
-            (
-                "growing",
-                false,
-                3,
-                status(2, 2, 2, 2, &complete),
-                [not_ready, moving, fine],
-            ),
-            (
-                "going",
-                true,
-                0,
-                status(2, 1, 1, 1, &complete),
-                [(false, "Suspended"), moving, fine],
-            ),
-            (
-                "suspended",
-                true,
-                0,
-                status(2, 0, 0, 0, &json!([])),
-                [(true, "Suspended"), done, fine],
-            ),
-            (
-                "no replicas",
-                false,
-                0,
-                status(2, 0, 0, 0, &complete),
-                [(true, "NoReplicas"), done, fine],
-            ),
-            (
-                "stuck",
-                false,
-                2,
-                status(2, 3, 1, 2, &progress("False", "ProgressDeadlineExceeded")),
-                [
-                    not_rolled_out,
-                    (false, "ProgressDeadlineExceeded"),
-                    (true, "ProgressDeadlineExceeded"),
-                ],
-            ),
-            (
-                "no room",
-                false,
-                1,
-                status(
-                    2,
-                    0,
-                    0,
-                    0,
-                    &json!([{ "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate" }]),
-                ),
-                [not_ready, moving, (true, "ReplicaFailure")],
-            ),
+    fn ready_and_progressing_follow_the_deployment_status() {
+        let mut starting = finished(2, 1);
+        starting["conditions"][0]["reason"] = json!("ReplicaSetUpdated");
+        let mut stale = finished(2, 2);
+        stale["observedGeneration"] = json!(1);
+
+        for (case, replicas, status, ready, progressing) in [
+            ("new", 2, json!({}), NOT_READY, ROLLING_OUT),
+            ("starting", 2, starting, NOT_READY, ROLLING_OUT),
+            ("running", 2, finished(2, 2), READY, COMPLETE),
+            ("status is older than the spec", 2, stale, NOT_READY, ROLLING_OUT),
+            ("rolling update", 2, surging(), NOT_ROLLED_OUT, ROLLING_OUT),
+            ("pod failed later", 2, finished(2, 1), NOT_READY, COMPLETE),
+            ("scaling up", 3, finished(2, 2), NOT_READY, ROLLING_OUT),
+            ("no replicas", 0, finished(0, 0), "Ready=true NoReplicas", COMPLETE),
         ] {
-            let conditions = conditions(suspended, replicas, &status);
-            let types = ["Ready", "Progressing", "Degraded"];
-            let expected: Vec<_> = types.into_iter().zip(expected).map(|(t, (s, r))| (t, s, r)).collect();
-            assert_eq!(conditions, expected, "{what}");
+            let expected = [ready, progressing, NOT_DEGRADED];
+            assert_eq!(conditions(false, replicas, &status), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn suspended_node_is_ready_once_its_pods_are_gone() {
+        let mut stopped = finished(0, 0);
+        stopped["conditions"] = json!([]);
+
+        for (case, status, ready, progressing) in [
+            ("stopping", finished(1, 1), "Ready=false Suspended", ROLLING_OUT),
+            ("stopped", stopped, "Ready=true Suspended", COMPLETE),
+        ] {
+            let expected = [ready, progressing, NOT_DEGRADED];
+            assert_eq!(conditions(true, 0, &status), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn node_is_degraded_when_rollout_times_out_or_pods_cannot_be_created() {
+        let mut timed_out = surging();
+        timed_out["conditions"] =
+            json!([{ "type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded" }]);
+        let expected = [
+            NOT_ROLLED_OUT,
+            "Progressing=false ProgressDeadlineExceeded",
+            "Degraded=true ProgressDeadlineExceeded",
+        ];
+        assert_eq!(conditions(false, 2, &timed_out), expected);
+
+        let mut no_pods = finished(0, 0);
+        no_pods["conditions"] = json!([{ "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate" }]);
+        let expected = [NOT_READY, ROLLING_OUT, "Degraded=true ReplicaFailure"];
+        assert_eq!(conditions(false, 1, &no_pods), expected);
     }
 }

@@ -12,6 +12,8 @@
 pub mod cache;
 pub(crate) mod conditions;
 pub mod events;
+#[cfg(test)]
+mod fixtures;
 pub mod horizon_rpc;
 pub mod node;
 mod peer_counts;
@@ -177,14 +179,14 @@ mod tests {
     use crate::crd::GuardedNode;
 
     #[test]
-    fn an_unreadable_node_keeps_its_known_status() {
-        let guarded: GuardedNode = serde_json::from_value(json!({
+    fn unreadable_node_is_reported_invalid_but_keeps_valid_status_fields() {
+        let node: GuardedNode = serde_json::from_value(json!({
             "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode",
             "metadata": { "name": "validator-1", "namespace": "stellar", "generation": 3 },
             "spec": { "nodeType": "Validator", "network": 7 },
         }))
         .unwrap();
-        let invalid = guarded.0.unwrap_err();
+        let invalid = node.0.unwrap_err();
         let was_ready = json!({
             "type": "Ready", "status": "True", "reason": "PodReady", "lastTransitionTime": "2026-01-01T00:00:00Z",
         });
@@ -193,31 +195,34 @@ mod tests {
             "peers": { "known": 3 }, "conditions": [was_ready],
         });
         let now: Timestamp = "2026-02-01T00:00:00Z".parse().unwrap();
-        let part = unreadable_part(&invalid, &stored, now).unwrap();
+
+        let status = unreadable_part(&invalid, &stored, now).unwrap();
+
         assert_eq!(
-            part["observedGeneration"], 2,
+            status["observedGeneration"], 2,
             "no reconcile handled the current generation"
         );
-        assert_eq!(part["replicas"], 1);
-        assert_eq!(part["endpoint"], "validator-1-0:11625");
-        // The schema would refuse the former, and another manager owns the latter.
-        assert!(part.get("readyReplicas").is_none() && part.get("peers").is_none());
-        let reasons: Vec<&str> = part["conditions"]
+        assert_eq!(status["replicas"], 1);
+        assert_eq!(status["endpoint"], "validator-1-0:11625");
+        // The schema would refuse this `readyReplicas`, and another field manager owns `peers`.
+        assert!(status.get("readyReplicas").is_none() && status.get("peers").is_none());
+        let reasons: Vec<&str> = status["conditions"]
             .as_array()
             .unwrap()
             .iter()
-            .filter_map(|one| one["reason"].as_str())
+            .filter_map(|condition| condition["reason"].as_str())
             .collect();
         assert_eq!(reasons, ["ConfigInvalid", "Unreadable"]);
-        assert_eq!(part["conditions"][0]["lastTransitionTime"], "2026-02-01T00:00:00Z");
+        assert_eq!(status["conditions"][0]["lastTransitionTime"], "2026-02-01T00:00:00Z");
 
-        stored["conditions"] = part["conditions"].clone();
+        stored["conditions"] = status["conditions"].clone();
         let later: Timestamp = "2026-02-02T00:00:00Z".parse().unwrap();
         assert_eq!(
             unreadable_part(&invalid, &stored, later),
             None,
             "an unchanged status is not written again"
         );
-        assert!(unreadable_part(&invalid, &Value::Null, now).is_some());
+        let first_status = unreadable_part(&invalid, &Value::Null, now);
+        assert!(first_status.is_some(), "a node without a status gets one");
     }
 }

@@ -69,20 +69,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_group_gets_more_writes_only_when_it_has_stopped_growing() {
+    fn write_quota_of_large_group_rises_only_after_it_stops_growing() {
         let start = Instant::now();
         let mut quota = Quota::new(start);
-        for (second, validators, known, writes) in [
-            (0, 5, 4, 8),
-            (3, 1000, 999, 24),
-            (100, 1000, 999, 40),
-            (101, 5000, 2000, 8),
-            (130, 5000, 2000, 40),
-            (131, 5000, 2000, 39),
-            (132, 5000, 2001, 8),
+
+        for (round, second, validators, known_peers, expected_writes) in [
+            ("small group", 0, 5, 4, 8),
+            ("3 s at the normal rate", 3, 1000, 999, 24),
+            ("idle time counts for at most 5 s", 100, 1000, 999, 40),
+            ("group grows", 101, 5000, 2000, 8),
+            ("steady for 29 s: 5 s at the normal rate", 130, 5000, 2000, 40),
+            ("steady for 30 s: 1 s at the higher rate", 131, 5000, 2000, 39),
+            ("group grows again", 132, 5000, 2001, 8),
         ] {
             let now = start + Duration::from_secs(second);
-            assert_eq!(quota.next_round(now, repeat_n(known, validators)), writes, "{second} s");
+
+            let writes = quota.next_round(now, repeat_n(known_peers, validators));
+
+            assert_eq!(writes, expected_writes, "{round}");
         }
     }
 }

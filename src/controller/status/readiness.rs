@@ -160,41 +160,43 @@ fn reconciling(reason: Reconciling, cause: &Finding) -> Finding {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::controller::discovery::decide::decide;
     use crate::controller::model::conditions::PodBlocked;
     use crate::controller::model::options::Options;
     use crate::controller::model::snapshot::Blocked;
-    use crate::controller::samples::{at, member, pod_mut, published_list, snapshot, with_list, workload_mut};
+    use crate::controller::samples::{at, pod_mut, workload_mut};
+    use crate::controller::status::fixtures::two_members;
+    use crate::controller::status::{horizon_rpc::Serving, node_part};
     use crate::peers::NodeId;
 
-    type Case = (&'static str, fn(&mut Validator), Option<(&'static str, &'static str)>);
+    type Change = fn(&mut Validator);
 
     fn change_spec(node: &mut Validator) {
         node.spec_hash = Some("new".to_owned());
         workload_mut(node).spec_hash = Some("old".to_owned());
     }
 
-    fn block(node: &mut Validator, passes: bool) {
-        let blocked = Blocked {
+    fn block_pod(node: &mut Validator) {
+        let pod = pod_mut(node);
+        pod.voting_since = None;
+        pod.ready = false;
+        pod.blocked = Some(Blocked {
             reason: PodBlocked::ImagePullBackOff,
             message: "no such image".to_owned(),
-            passes,
-        };
-        (pod_mut(node).voting_since, pod_mut(node).ready, pod_mut(node).blocked) = (None, false, Some(blocked));
+            passes: false,
+        });
     }
 
-    fn revise(node: &mut Validator) {
-        (workload_mut(node).update_revision, pod_mut(node).revision) = (Some("2".to_owned()), Some("1".to_owned()));
-    }
-
-    fn told(node: &mut Validator, progress: Progress) {
-        node.verdict.progress = progress;
+    fn outdate_pod(node: &mut Validator) {
+        workload_mut(node).update_revision = Some("2".to_owned());
+        pod_mut(node).revision = Some("1".to_owned());
     }
 
     #[test]
-    fn a_server_stalls_as_soon_as_a_validator_and_not_just_after_a_correction() {
-        use crate::controller::status::{horizon_rpc::Serving, node_part};
+    fn horizon_stalls_after_a_problem_lasts_two_minutes_without_an_edit() {
         let report = Serving {
             suspended: false,
             replicas: 1,
@@ -202,121 +204,85 @@ mod tests {
             deployment: None,
         }
         .report();
-        for (condition, changed, now, expected) in [
-            (["PodBlocked", "True", "ImagePullBackOff"], 0, 129, "Reconciling"),
-            (["PodBlocked", "True", "ImagePullBackOff"], 0, 130, "Stalled"),
-            (["PodBlocked", "True", "ImagePullBackOff"], 900, 901, "Reconciling"),
-            (["ProtocolSupported", "False", "ReleaseTooOld"], 0, 130, "Stalled"),
-            (["Ledger", "False", "AwaitingCheckpoint"], 0, 900, "Reconciling"),
-            (["Stalled", "True", "PodBlocked"], 0, 900, "Reconciling"),
+        fn since_second_10(kind: &str, status: &str, reason: &str) -> serde_json::Value {
+            json!({ "type": kind, "status": status, "reason": reason, "lastTransitionTime": at(10) })
+        }
+        let blocked = since_second_10("PodBlocked", "True", "ImagePullBackOff");
+        let too_old = since_second_10("ProtocolSupported", "False", "ReleaseTooOld");
+        let no_checkpoint = since_second_10("Ledger", "False", "AwaitingCheckpoint");
+        let stalled = since_second_10("Stalled", "True", "PodBlocked");
+
+        for (case, condition, edited_at, now, expected) in [
+            ("blocked for 119 s", &blocked, 0, 129, "Reconciling"),
+            ("blocked for 120 s", &blocked, 0, 130, "Stalled"),
+            ("blocked, but just edited", &blocked, 900, 901, "Reconciling"),
+            ("release too old for 120 s", &too_old, 0, 130, "Stalled"),
+            ("awaiting a checkpoint", &no_checkpoint, 0, 900, "Reconciling"),
+            ("problem has gone", &stalled, 0, 900, "Reconciling"),
         ] {
-            let [r#type, status, reason] = condition;
-            let node = serde_json::json!({
-                "metadata": { "managedFields": [{ "time": at(changed) }] },
+            let node = json!({
+                "metadata": { "managedFields": [{ "time": at(edited_at) }] },
                 "spec": { "nodeType": "Horizon", "network": "testnet", "version": "27" },
-                "status": { "conditions": [
-                    { "type": r#type, "status": status, "reason": reason, "lastTransitionTime": at(10) },
-                ] },
+                "status": { "conditions": [condition] },
             });
-            let part = node_part(&serde_json::from_value(node).unwrap(), &report, at(now)).unwrap();
-            assert_eq!(part["conditions"][3]["type"], expected, "{condition:?} at {now}");
+
+            let status = node_part(&serde_json::from_value(node).unwrap(), &report, at(now)).unwrap();
+
+            assert_eq!(status["conditions"][3]["type"], expected, "{case}");
         }
     }
 
+    /// Returns the `Reconciling` and `Stalled` conditions of a voting validator after the changes, as `TYPE REASON`.
+    fn progress_after(changes: &[Change]) -> Vec<String> {
+        let mut snapshot = two_members();
+        for validator in &mut snapshot.validators {
+            pod_mut(validator).voting_since = Some(at(10));
+        }
+        for change in changes {
+            change(&mut snapshot.validators[0]);
+        }
+
+        let plan = decide(&snapshot, &Options::default());
+        let conditions = plan.reports[&NodeId::new("stellar", "a")].conditions.iter();
+        conditions
+            .filter(|finding| ["Reconciling", "Stalled"].contains(&finding.condition().as_str()))
+            .map(|finding| format!("{} {}", finding.condition().as_str(), finding.reason.as_str()))
+            .collect()
+    }
+
     #[test]
-    fn a_validator_is_done_when_nothing_is_left_to_roll_out() {
-        let reconciling = |reason| Some(("Reconciling", reason));
-        let stalled = |reason| Some(("Stalled", reason));
-        let cases: [Case; 15] = [
-            ("at rest", |_| {}, None),
-            ("its spec changed", change_spec, reconciling("UpdatePending")),
-            ("paused", |node| node.paused = true, None),
-            (
-                "paused, and its spec changed",
-                |node| {
-                    node.paused = true;
-                    change_spec(node);
-                },
-                stalled("UpdatePending"),
-            ),
-            ("its new pod is on its way", revise, reconciling("Progressing")),
-            (
-                "its objects are being made",
-                |node| told(node, Progress::Moving(String::new())),
-                reconciling("Progressing"),
-            ),
-            (
-                "its spec is invalid",
-                |node| told(node, Progress::Stalled(Stalled::ConfigInvalid, String::new())),
-                stalled("ConfigInvalid"),
-            ),
-            (
-                "its pod does not start",
-                |node| block(node, false),
-                stalled("PodBlocked"),
-            ),
-            (
-                "its Secret may still come",
-                |node| {
-                    block(node, false);
-                    pod_mut(node).silent_since = Some(at(900));
-                },
-                reconciling("Progressing"),
-            ),
-            ("its volume is being made", |node| block(node, true), None),
-            (
-                "its old pod does not start",
-                |node| {
-                    block(node, false);
-                    revise(node);
-                },
-                reconciling("Progressing"),
-            ),
-            (
-                "its spec corrects that",
-                |node| {
-                    block(node, false);
-                    change_spec(node);
-                },
-                reconciling("UpdatePending"),
-            ),
-            (
-                "suspended, with a pod",
-                |node| node.suspended = true,
-                reconciling("Progressing"),
-            ),
-            (
-                "suspended",
-                |node| {
-                    node.suspended = true;
-                    node.pod = None;
-                },
-                None,
-            ),
-            (
-                "suspended, with a new spec",
-                |node| {
-                    node.suspended = true;
-                    node.pod = None;
-                    change_spec(node);
-                },
-                None,
-            ),
+    fn validator_is_reconciling_or_stalled_only_while_work_remains() {
+        let pause: Change = |node| node.paused = true;
+        let suspend: Change = |node| node.suspended = true;
+        let remove_pod: Change = |node| node.pod = None;
+        let create_objects: Change = |node| node.verdict.progress = Progress::Moving(String::new());
+        let invalidate_spec: Change =
+            |node| node.verdict.progress = Progress::Stalled(Stalled::ConfigInvalid, String::new());
+        let make_recent: Change = |node| pod_mut(node).silent_since = Some(at(900));
+        let make_transient: Change = |node| pod_mut(node).blocked.as_mut().unwrap().passes = true;
+        let update_pending = Some("Reconciling UpdatePending");
+        let progressing = Some("Reconciling Progressing");
+        #[rustfmt::skip]
+        let cases: [(&str, &[Change], Option<&str>); 15] = [
+            ("up to date", &[], None),
+            ("spec changed", &[change_spec], update_pending),
+            ("paused", &[pause], None),
+            ("paused, spec changed", &[pause, change_spec], Some("Stalled UpdatePending")),
+            ("pod is being replaced", &[outdate_pod], progressing),
+            ("objects are being created", &[create_objects], progressing),
+            ("invalid spec", &[invalidate_spec], Some("Stalled ConfigInvalid")),
+            ("pod is blocked", &[block_pod], Some("Stalled PodBlocked")),
+            ("pod is blocked, but only for 100 s", &[block_pod, make_recent], progressing),
+            ("pod is blocked by a transient problem", &[block_pod, make_transient], None),
+            ("blocked pod is being replaced", &[block_pod, outdate_pod], progressing),
+            ("new spec may fix the blocked pod", &[block_pod, change_spec], update_pending),
+            ("suspended, pod still runs", &[suspend], progressing),
+            ("suspended", &[suspend, remove_pod], None),
+            ("suspended, spec changed", &[suspend, remove_pod, change_spec], None),
         ];
-        for (what, change, expected) in cases {
-            let mut all = [("a", "10.0.0.1"), ("b", "10.0.0.2")].map(|(name, ip)| member(name, ip));
-            all.iter_mut()
-                .for_each(|node| pod_mut(node).voting_since = Some(at(10)));
-            change(&mut all[0]);
-            let list = published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
-            let plan = decide(&with_list(snapshot(all.into()), list), &Options::default());
-            let conditions = &plan.reports[&NodeId::new("stellar", "a")].conditions;
-            let found: Vec<_> = conditions
-                .iter()
-                .map(|found| (found.condition().as_str(), found.reason.as_str()))
-                .filter(|(about, _)| ["Reconciling", "Stalled"].contains(about))
-                .collect();
-            assert_eq!(found, Vec::from_iter(expected), "{what}");
+
+        for (case, changes, expected) in cases {
+            assert_eq!(progress_after(changes), expected.as_slice(), "{case}");
         }
     }
 }

@@ -258,41 +258,49 @@ mod tests {
         }
     }
 
+    /// Describes the `Stalled` and `Reconciling` conditions that are true, as `TYPE REASON`.
+    fn progress(report: &Report) -> String {
+        let mut conditions = report.conditions();
+        conditions
+            .retain(|condition| ["Stalled", "Reconciling"].contains(&condition.r#type) && condition.status == "True");
+        conditions
+            .iter()
+            .map(|condition| format!("{} {}", condition.r#type, condition.reason))
+            .collect()
+    }
+
     #[test]
-    fn ledger_and_upgraded_tell_whether_a_person_is_needed() {
+    fn ledger_and_upgraded_conditions_decide_between_stalled_and_reconciling() {
         use LedgerReason::*;
-        let (refused, armed) = (Some(UpgradedReason::Refused), Some(UpgradedReason::Armed));
-        let (paused, rolls) = (Some(Stalled::PeersReady.into()), Some(Reconciling::PeersReady.into()));
-        for (ledger, upgraded, other, expected) in [
-            (Some(NeedsConfirmation), None, rolls, "Stalled Ledger"),
-            (Some(Halted), refused, paused, "Stalled Ledger"),
+        let refused = Some(UpgradedReason::Refused);
+        let armed = Some(UpgradedReason::Armed);
+        let stalled = Some(Stalled::PeersReady.into());
+        let reconciling = Some(Reconciling::PeersReady.into());
+
+        for (ledger, upgraded, peers, expected) in [
+            (Some(NeedsConfirmation), None, reconciling, "Stalled Ledger"),
+            (Some(Halted), refused, stalled, "Stalled Ledger"),
             (Some(Forked), None, None, "Stalled Ledger"),
             (Some(Comparing), None, None, "Reconciling Ledger"),
             (Some(Recovering), None, None, "Reconciling Ledger"),
-            (Some(Following), None, rolls, "Reconciling Ledger"),
-            (Some(Following), None, paused, "Stalled PeersReady"),
-            (Some(Comparing), refused, rolls, "Stalled Upgraded"),
+            (Some(Following), None, reconciling, "Reconciling Ledger"),
+            (Some(Following), None, stalled, "Stalled PeersReady"),
+            (Some(Comparing), refused, reconciling, "Stalled Upgraded"),
             (Some(NewSeed), armed, None, ""),
-            (None, None, rolls, "Reconciling PeersReady"),
+            (None, None, reconciling, "Reconciling PeersReady"),
         ] {
-            let mut report = report(ledger, upgraded, other);
-            let progress = |report: &Report| {
-                let mut all = report.conditions();
-                all.retain(|found| ["Stalled", "Reconciling"].contains(&found.r#type) && found.status == "True");
-                let said: Vec<_> = all
-                    .iter()
-                    .map(|found| format!("{} {}", found.r#type, found.reason))
-                    .collect();
-                said.concat()
-            };
-            assert_eq!(progress(&report), expected, "{ledger:?} {upgraded:?}");
+            let case = format!("Ledger {ledger:?}, Upgraded {upgraded:?}, peers {peers:?}");
+            let mut report = report(ledger, upgraded, peers);
+            assert_eq!(progress(&report), expected, "{case}");
+
+            // If another operator manages the nodes, that operator reports their progress.
             report.base.tells_progress = false;
-            assert_eq!(progress(&report), "", "another operator has the nodes");
+            assert_eq!(progress(&report), "", "{case}");
         }
     }
 
     #[test]
-    fn each_trouble_stalls_a_validator_unless_its_pod_is_being_replaced() {
+    fn pod_problem_stalls_a_validator_unless_its_pod_is_being_replaced() {
         for reason in <problems::ProblemReason as strum::VariantArray>::VARIANTS {
             let while_replaced = match reason {
                 problems::ProblemReason::SidecarUnreachable => continue,
@@ -305,19 +313,24 @@ mod tests {
                     is_pod_outdated_or_unwanted: is_replaced,
                     ..report(None, None, Some(Reconciling::Progressing.into()))
                 };
+
                 let progress = report.conditions().pop().unwrap();
-                assert_eq!((progress.r#type, progress.reason), expected);
+                assert_eq!(
+                    (progress.r#type, progress.reason),
+                    expected,
+                    "{reason:?}, replaced: {is_replaced}"
+                );
             }
         }
     }
 
     #[test]
-    fn each_part_is_written_once_and_can_disappear() {
+    fn is_stored_is_true_only_for_the_report_that_was_written() {
         let node = |status: Value| -> CompleteNode {
             let spec = json!({ "nodeType": "Validator", "network": "A b", "version": "27" });
             serde_json::from_value(json!({ "metadata": {}, "spec": spec, "status": status })).unwrap()
         };
-        let with = |added: Value| Report {
+        let with_added_status = |added: Value| Report {
             added: serde_json::from_value(added).unwrap(),
             ..report(None, None, None)
         };
@@ -329,13 +342,15 @@ mod tests {
                 problems: vec![Problem::new(problems::ProblemReason::BytesLow, "")],
                 ..report(None, None, None)
             },
-            with(json!({ "ledger": { "protocolVersion": 27 } })),
-            with(json!({ "recovery": { "phase": "Halted" } })),
+            with_added_status(json!({ "ledger": { "protocolVersion": 27 } })),
+            with_added_status(json!({ "recovery": { "phase": "Halted" } })),
         ];
+
         for written in &reports {
             let stored = node(written.to_patch(&node(Value::Null).base, at(0)));
             for next in &reports {
-                assert_eq!(next.is_stored(&stored.base, &stored.added.status), next == written);
+                let is_stored = next.is_stored(&stored.base, &stored.added.status);
+                assert_eq!(is_stored, next == written, "wrote {written:?}, then checked {next:?}");
             }
         }
     }

@@ -159,6 +159,7 @@ mod tests {
 
     use super::*;
     use crate::controller::resources;
+    use crate::controller::status::fixtures::describe;
 
     fn report(node: &StellarNode, replicas: i32, stored: &StatefulSet) -> NodeReport {
         let running = Running {
@@ -170,161 +171,147 @@ mod tests {
         running.report()
     }
 
-    fn node(suspended: bool) -> StellarNode {
+    fn testnet_validator() -> StellarNode {
         serde_json::from_value(json!({
             "apiVersion": labels::API_VERSION, "kind": labels::KIND,
             "metadata": { "name": "validator-1", "namespace": "stellar" },
             "spec": {
-                "nodeType": "Validator", "network": "testnet", "version": "1", "suspended": suspended,
+                "nodeType": "Validator", "network": "testnet", "version": "1", "suspended": false,
                 "validatorConfig": { "seedSecretRef": "seed" },
             },
         }))
         .unwrap()
     }
 
-    fn stored_with(hash: &str, status: &Value) -> StatefulSet {
+    fn stateful_set(spec_hash: &str, status: &Value) -> StatefulSet {
         serde_json::from_value(json!({
             "metadata": { "generation": 2 },
             "spec": {
                 "selector": {}, "serviceName": "s",
-                "template": { "metadata": { "annotations": { labels::SPEC_HASH: hash } } },
+                "template": { "metadata": { "annotations": { labels::SPEC_HASH: spec_hash } } },
             },
             "status": status,
         }))
         .unwrap()
     }
 
-    fn told(node: &StellarNode, replicas: i32, hash: &str, status: &Value) -> Vec<(&'static str, bool, &'static str)> {
-        let report = report(node, replicas, &stored_with(hash, status));
-        let finding = |one: Finding| (one.condition().as_str(), one.status, one.reason.as_str());
-        report.conditions.into_iter().map(finding).collect()
+    /// Returns the status of a StatefulSet with one up-to-date, Ready pod, after applying `patch`.
+    fn status_with(patch: &Value) -> Value {
+        let mut status = json!({
+            "observedGeneration": 2, "replicas": 1, "readyReplicas": 1, "currentRevision": "a", "updateRevision": "a",
+        });
+        json_patch::merge(&mut status, patch);
+        status
+    }
+
+    fn conditions(node: &StellarNode, replicas: i32, stored: &StatefulSet) -> Vec<String> {
+        report(node, replicas, stored).conditions.iter().map(describe).collect()
+    }
+
+    const NOT_READY: &str = "Ready=false PodNotReady";
+    const NOT_ROLLED_OUT: &str = "Ready=false NotRolledOut";
+    const COMPLETE: &str = "Progressing=false RolloutComplete";
+    const ROLLING_OUT: &str = "Progressing=true RollingOut";
+
+    #[test]
+    fn ready_and_progressing_follow_the_stateful_set_status() {
+        let node = testnet_validator();
+        let with_status = |patch: Value| stateful_set(&resources::spec_hash(&node.spec), &status_with(&patch));
+        let running = with_status(json!({}));
+        let unready = with_status(json!({ "readyReplicas": 0 }));
+        let without_pod = with_status(json!({ "replicas": 0, "readyReplicas": 0 }));
+        let outdated_pod = with_status(json!({ "updateRevision": "b" }));
+        let stale_status = with_status(json!({ "observedGeneration": 1 }));
+        let older_spec = stateful_set("older", &status_with(&json!({})));
+
+        for (case, stored, expected) in [
+            ("running", running, ["Ready=true PodReady", COMPLETE]),
+            ("pod is not Ready", unready, [NOT_READY, COMPLETE]),
+            ("no pod", without_pod, [NOT_READY, ROLLING_OUT]),
+            ("outdated pod", outdated_pod, [NOT_ROLLED_OUT, ROLLING_OUT]),
+            ("stale status", stale_status, [NOT_ROLLED_OUT, ROLLING_OUT]),
+            (
+                "older spec",
+                older_spec,
+                [NOT_ROLLED_OUT, "Progressing=false WaitsForTurn"],
+            ),
+        ] {
+            assert_eq!(conditions(&node, 1, &stored), expected, "{case}");
+        }
     }
 
     #[test]
-    fn what_it_does_follows_from_its_stateful_set() {
-        let runs = node(false);
-        let hash = resources::spec_hash(&runs.spec);
-        let status = |generation: i64, replicas: i32, ready: i32, update: &str| {
-            json!({
-                "observedGeneration": generation, "replicas": replicas, "readyReplicas": ready,
-                "currentRevision": "a", "updateRevision": update,
-            })
-        };
-        for (hash, status, ready, progressing) in [
-            (
-                hash.as_str(),
-                status(2, 1, 1, "a"),
-                (true, "PodReady"),
-                (false, "RolloutComplete"),
-            ),
-            (
-                &hash,
-                status(2, 1, 0, "a"),
-                (false, "PodNotReady"),
-                (false, "RolloutComplete"),
-            ),
-            (
-                &hash,
-                status(2, 0, 0, "a"),
-                (false, "PodNotReady"),
-                (true, "RollingOut"),
-            ),
-            (
-                &hash,
-                status(2, 1, 1, "b"),
-                (false, "NotRolledOut"),
-                (true, "RollingOut"),
-            ),
-            (
-                &hash,
-                status(1, 1, 1, "a"),
-                (false, "NotRolledOut"),
-                (true, "RollingOut"),
-            ),
-            (
-                "of-before",
-                status(2, 1, 1, "a"),
-                (false, "NotRolledOut"),
-                (false, "WaitsForTurn"),
-            ),
-        ] {
-            let expected = [
-                ("Ready", ready.0, ready.1),
-                ("Progressing", progressing.0, progressing.1),
-            ];
-            assert_eq!(told(&runs, 1, hash, &status), expected, "{status}");
-        }
-        for (updated, reason) in [(0, "WaitsForPerson"), (1, "RolloutComplete")] {
-            let mut status = status(2, 1, 1, "b");
-            status["updatedReplicas"] = json!(updated);
-            let mut stored = stored_with(&hash, &status);
+    fn on_delete_strategy_waits_for_user_until_the_pod_is_updated() {
+        let node = testnet_validator();
+
+        for (updated_replicas, expected) in [(0, "WaitsForPerson"), (1, "RolloutComplete")] {
+            let status = status_with(&json!({ "updateRevision": "b", "updatedReplicas": updated_replicas }));
+            let mut stored = stateful_set(&resources::spec_hash(&node.spec), &status);
             stored.spec.as_mut().unwrap().update_strategy = Some(StatefulSetUpdateStrategy {
                 type_: Some("OnDelete".to_owned()),
                 rolling_update: None,
             });
-            let report = report(&runs, 1, &stored);
-            assert_eq!(report.conditions[1].reason.as_str(), reason);
+
+            assert_eq!(report(&node, 1, &stored).conditions[1].reason.as_str(), expected);
         }
-        let expected = |what| {
-            [
-                ("Ready", what != "RollingOut", "Suspended"),
-                ("Progressing", what == "RollingOut", what),
-            ]
-        };
-        assert_eq!(
-            told(&node(true), 0, &hash, &status(2, 1, 1, "a")),
-            expected("RollingOut")
-        );
-        assert_eq!(
-            told(&node(true), 0, "of-before", &status(2, 0, 0, "a")),
-            expected("RolloutComplete")
-        );
     }
 
     #[test]
-    fn a_pod_template_of_a_version_without_archives_is_named_with_the_way_out() {
-        let mut private = node(false);
+    fn suspended_validator_is_ready_once_its_pod_is_gone() {
+        let mut node = testnet_validator();
+        let stopping = stateful_set(&resources::spec_hash(&node.spec), &status_with(&json!({})));
+        let stopped = stateful_set("older", &status_with(&json!({ "replicas": 0, "readyReplicas": 0 })));
+
+        node.spec.suspended = true;
+
+        assert_eq!(conditions(&node, 0, &stopping), ["Ready=false Suspended", ROLLING_OUT]);
+        assert_eq!(conditions(&node, 0, &stopped), ["Ready=true Suspended", COMPLETE]);
+    }
+
+    /// Returns the `NoArchive` condition, if any, for a StatefulSet with these replicas and sidecars.
+    fn no_archive_condition(node: &StellarNode, spec_hash: &str, replicas: i32, sidecars: &Value) -> Option<Finding> {
+        let status = status_with(&json!({ "replicas": replicas, "readyReplicas": null }));
+        let mut stored = json!(stateful_set(spec_hash, &status));
+        stored["spec"]["replicas"] = json!(replicas);
+        stored["spec"]["template"]["spec"] = json!({ "containers": [], "initContainers": sidecars });
+
+        let conditions = report(node, 1, &serde_json::from_value(stored).unwrap()).conditions;
+        conditions
+            .into_iter()
+            .find(|finding| finding.reason == Degraded::NoArchive.into())
+    }
+
+    #[test]
+    fn private_validator_running_without_history_sidecar_is_degraded() {
+        let public = testnet_validator();
+        let public_hash = resources::spec_hash(&public.spec);
+        let mut private = testnet_validator();
         private.spec.network = "Private ; 2026".to_owned();
         let hash = resources::spec_hash(&private.spec);
-        let status = json!({ "observedGeneration": 2, "replicas": 1, "currentRevision": "a", "updateRevision": "a" });
-        let of_status = |node: &StellarNode, hash: &str, containers: &Value, status: &Value| {
-            let mut stored = serde_json::to_value(stored_with(hash, status)).unwrap();
-            stored["spec"]["replicas"] = status["replicas"].clone();
-            stored["spec"]["template"]["spec"] = json!({ "containers": [], "initContainers": containers });
-            let stored = serde_json::from_value(stored).unwrap();
-            let report = report(node, 1, &stored);
-            report
-                .conditions
-                .into_iter()
-                .find(|one| one.reason == Degraded::NoArchive.into())
-        };
-        let degraded = |node: &StellarNode, hash: &str, containers: &Value| of_status(node, hash, containers, &status);
-        let (none, port) = (json!([]), json!([{ "name": "history", "containerPort": 11629 }]));
-        let served = json!([{ "name": "history", "image": "o", "ports": port }]);
-        let told = degraded(&private, &hash, &none).unwrap();
-        assert!(
-            told.warns && told.message.contains("history.publish to Volume"),
-            "{}",
-            told.message
-        );
-        assert_eq!(degraded(&private, &hash, &served), None);
-        assert_eq!(
-            degraded(&private, "of-before", &none),
-            None,
-            "its new template waits for its slot"
-        );
-        let stopped = json!({ "observedGeneration": 2, "replicas": 0, "currentRevision": "a", "updateRevision": "a" });
-        assert_eq!(
-            of_status(&private, &hash, &none, &stopped),
-            None,
-            "it gets the present template before it runs"
-        );
-        let public = node(false);
-        assert_eq!(degraded(&public, &resources::spec_hash(&public.spec), &none), None);
+        let no_sidecar = json!([]);
+        let sidecar =
+            json!([{ "name": "history", "image": "o", "ports": [{ "name": "history", "containerPort": 11629 }] }]);
+
+        let degraded = no_archive_condition(&private, &hash, 1, &no_sidecar).unwrap();
+        assert!(degraded.warns);
+        assert!(degraded.message.contains("history.publish to Volume"), "{degraded:?}");
+
+        for (case, node, spec_hash, replicas, sidecars) in [
+            ("has the sidecar", &private, hash.as_str(), 1, &sidecar),
+            ("new template waits for a slot", &private, "older", 1, &no_sidecar),
+            ("gets a new template before it starts", &private, &hash, 0, &no_sidecar),
+            ("public network", &public, &public_hash, 1, &no_sidecar),
+        ] {
+            assert_eq!(
+                no_archive_condition(node, spec_hash, replicas, sidecars),
+                None,
+                "{case}"
+            );
+        }
     }
 
     #[test]
-    fn a_pod_that_is_not_ready_has_the_cause_that_discovery_found() {
+    fn not_ready_message_points_to_the_condition_that_explains_it() {
         for (reason, expected) in [
             (
                 "VolumeFull",
@@ -333,17 +320,18 @@ mod tests {
             ("BytesLow", "the pod is not Ready"),
             ("OfALaterRelease", "the pod is not Ready"),
         ] {
-            let mut node = node(false);
+            let mut node = testnet_validator();
             let conditions = json!([{ "type": "StorageHealthy", "status": "False", "reason": reason }]);
             node.status = serde_json::from_value(json!({ "conditions": conditions })).unwrap();
-            let stored = stored_with("", &json!({ "replicas": 1 }));
-            assert_eq!(report(&node, 1, &stored).conditions[0].message, expected);
+            let stored = stateful_set("", &json!({ "replicas": 1 }));
+
+            assert_eq!(report(&node, 1, &stored).conditions[0].message, expected, "{reason}");
         }
     }
 
     #[test]
-    fn it_is_reached_at_the_name_of_its_pod() {
-        let endpoint = endpoint(&node(false));
+    fn endpoint_is_the_dns_name_and_peer_port_of_the_pod() {
+        let endpoint = endpoint(&testnet_validator());
         assert_eq!(
             endpoint.as_deref(),
             Some("validator-1-0.validator-1-headless.stellar.svc:11625")

@@ -354,50 +354,49 @@ mod tests {
     use crate::kubernetes::mock::{Call, Calls, api_server};
     use crate::labels;
 
-    const GROUP: i32 = 30;
+    const GROUP_SIZE: i32 = 30;
 
     #[test]
-    fn a_report_from_an_old_cache_changes_neither_the_recovery_nor_its_condition() {
+    fn report_from_stale_cache_keeps_stored_recovery_and_ledger_condition() {
         let mut stored = node("a", "1", 0);
         stored["status"]["conditions"] = json!([{ "type": "Ledger", "status": "False", "reason": "Halted" }]);
         stored["status"]["recovery"] = json!({ "phase": "Halted" });
         let CompleteNode { base, added } = serde_json::from_value(stored).unwrap();
         let mut report = Report::from(PeersReport {
             peers: PeersStatus::default(),
-            conditions: Vec::new(),
-            generation: None,
-            tells_progress: true,
-            observed: None,
+            ..report()
         });
-        let kept = with_newest_state(&base, &added.status, &report).into_owned();
-        assert!(
-            kept.added == added.status && kept.ledger_condition.is_some(),
-            "{kept:?}"
-        );
+
+        let merged = with_newest_state(&base, &added.status, &report).into_owned();
+        assert_eq!(merged.added, added.status);
+        assert!(merged.ledger_condition.is_some(), "{merged:?}");
+
+        // A report that has seen the stored recovery may end it.
         report.observed_recovery.clone_from(&added.status.recovery);
         assert_eq!(*with_newest_state(&base, &added.status, &report), report);
     }
 
-    fn node(name: &str, version: &str, known: i32) -> Value {
+    fn node(name: &str, resource_version: &str, known_peers: i32) -> Value {
         json!({
             "apiVersion": labels::API_VERSION, "kind": labels::KIND,
-            "metadata": { "name": name, "namespace": "n", "uid": name, "resourceVersion": version },
+            "metadata": { "name": name, "namespace": "n", "uid": name, "resourceVersion": resource_version },
             "spec": { "nodeType": "Validator", "network": "testnet", "version": "1" },
-            "status": { "peers": { "known": known } },
+            "status": { "peers": { "known": known_peers } },
         })
     }
 
-    fn answer(call: &Call) -> Value {
-        let names = || (0..GROUP).map(|number| format!("v{number}"));
+    /// Responds as an API server whose validators all have an outdated `status.peers.known`.
+    fn serve_group(call: &Call) -> Value {
+        let names = || (0..GROUP_SIZE).map(|number| format!("v{number}"));
         if let Some(path) = call.path.strip_suffix("/status") {
-            return node(path.rsplit('/').next().unwrap_or_default(), "2", GROUP - 1);
+            return node(path.rsplit('/').next().unwrap_or_default(), "2", GROUP_SIZE - 1);
         }
         let is_list = call.path.ends_with("/stellarnodes") && call.parameter("watch").is_none();
         let items: Vec<Value> = names().filter(|_| is_list).map(|name| node(&name, "1", 3)).collect();
         json!({ "metadata": { "resourceVersion": "1" }, "items": items })
     }
 
-    fn written(calls: &Calls) -> Vec<String> {
+    fn status_writes(calls: &Calls) -> Vec<String> {
         let paths = calls.all().into_iter().map(|call| call.path);
         paths.filter(|path| path.ends_with("/status")).collect()
     }
@@ -405,7 +404,7 @@ mod tests {
     fn report() -> PeersReport {
         PeersReport {
             peers: PeersStatus {
-                known: GROUP - 1,
+                known: GROUP_SIZE - 1,
                 ..PeersStatus::default()
             },
             conditions: Vec::new(),
@@ -416,24 +415,32 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_from_an_old_cache_keeps_the_stored_recovery() {
-        let phase =
-            |phase: &str| serde_json::from_value::<AddedStatus>(json!({ "recovery": { "phase": phase } })).unwrap();
-        let (node, stored) = (serde_json::from_value(node("a", "1", 3)).unwrap(), phase("Forked"));
-        for (read, written) in [(stored.recovery.clone(), "Halted"), (None, "Forked")] {
+    fn new_recovery_phase_is_written_only_if_report_saw_the_stored_phase() {
+        let in_phase =
+            |phase: &str| -> AddedStatus { serde_json::from_value(json!({ "recovery": { "phase": phase } })).unwrap() };
+        let node = serde_json::from_value(node("a", "1", 3)).unwrap();
+        let stored = in_phase("Forked");
+
+        for (case, observed_recovery, expected) in [
+            ("current cache", stored.recovery.clone(), "Halted"),
+            ("stale cache", None, "Forked"),
+        ] {
             let report = Report {
-                added: phase("Halted"),
-                observed_recovery: read,
+                added: in_phase("Halted"),
+                observed_recovery,
                 ..report().into()
             };
-            assert_eq!(with_newest_state(&node, &stored, &report).added, phase(written));
+
+            let merged = with_newest_state(&node, &stored, &report);
+
+            assert_eq!(merged.added, in_phase(expected), "{case}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn former_managers_are_released_after_the_own_write() {
+    async fn fields_of_former_field_manager_are_released_after_status_write() {
         let (client, calls) = api_server(|call| {
-            let mut node = node("a", "1", GROUP - 1);
+            let mut node = node("a", "1", GROUP_SIZE - 1);
             node["metadata"]["managedFields"] =
                 json!([{ "manager": labels::MANAGER_LEDGER_STATUS, "operation": "Apply", "subresource": "status" }]);
             match call.path.rsplit('/').next() {
@@ -446,9 +453,11 @@ mod tests {
         caches.wait_until_complete().await;
         let (events, _reporting) = Events::new(recorder(client.clone()), Arc::clone(&caches));
         let writer = StatusWriter::new(StatusPatcher::new(client), caches, events);
+
         let outcome = writer
             .write(&NodeId::new("n", "a"), &report().into(), &AtomicUsize::new(0))
             .await;
+
         assert_eq!(outcome, Outcome::Written);
         let calls = calls.all();
         let managers: Vec<&str> = calls.iter().filter_map(|call| call.parameter("fieldManager")).collect();
@@ -456,42 +465,48 @@ mod tests {
     }
 
     #[test]
-    fn a_status_is_compared_again_when_its_node_or_its_report_changes() {
-        let cached = || {
+    fn settled_status_is_checked_again_when_node_or_report_changes() {
+        let cache_node = || {
             Arc::downgrade(&Arc::<CachedNode>::new(
                 serde_json::from_value(node("a", "1", 3)).unwrap(),
             ))
         };
-        let (id, old, mut report) = (NodeId::new("n", "a"), cached(), Report::from(report()));
+        let id = NodeId::new("n", "a");
+        let settled_node = cache_node();
+        let mut report = Report::from(report());
         let mut settled = Settled {
             reports: Arc::new([(id.clone(), report.clone())].into()),
             ..Settled::default()
         };
-        settled.add(old.clone());
-        assert!(settled.has(&id, &old, &report));
-        assert!(!settled.has(&id, &cached(), &report));
+        settled.add(settled_node.clone());
+
+        assert!(settled.has(&id, &settled_node, &report));
+        assert!(!settled.has(&id, &cache_node(), &report), "the node changed");
+
         report.base.peers.known += 1;
-        assert!(!settled.has(&id, &old, &report));
+        assert!(!settled.has(&id, &settled_node, &report), "the report changed");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_longer_list_is_written_in_turn() {
-        let (client, calls) = api_server(answer);
+    async fn peer_count_updates_are_rate_limited_and_each_written_once() {
+        let (client, calls) = api_server(serve_group);
         let caches = Arc::new(Caches::start(&client, &Scope::All, "operator"));
         caches.wait_until_complete().await;
         let report = report();
-        let reports = (0..GROUP).map(|number| (NodeId::new("n", format!("v{number}")), report.clone()));
-        let (_decided, newest) = watch::channel(Arc::new(reports.collect()));
+        let reports = (0..GROUP_SIZE).map(|number| (NodeId::new("n", format!("v{number}")), report.clone()));
+        let (_sender, receiver) = watch::channel(Arc::new(reports.collect()));
         let (events, _reporting) = Events::new(recorder(client.clone()), Arc::clone(&caches));
         let writer = StatusWriter::new(StatusPatcher::new(client), caches, events);
-        let writing = tokio::spawn(writer.run(newest));
+        let writing = tokio::spawn(writer.run(receiver));
 
         sleep(MIN_ROUND_INTERVAL / 2).await;
-        assert_eq!(written(&calls).len(), COUNT_WRITES_PER_SECOND);
+        assert_eq!(status_writes(&calls).len(), COUNT_WRITES_PER_SECOND);
+
         sleep(Duration::from_secs(60)).await;
-        let all = written(&calls);
-        let different: BTreeSet<&String> = all.iter().collect();
-        assert_eq!((all.len(), different.len()), (30, 30), "each once: {all:?}");
+        let writes = status_writes(&calls);
+        let distinct_nodes: BTreeSet<&String> = writes.iter().collect();
+        assert_eq!(writes.len(), 30, "{writes:?}");
+        assert_eq!(distinct_nodes.len(), 30, "{writes:?}");
         writing.abort();
     }
 }
