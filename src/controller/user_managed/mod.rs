@@ -14,6 +14,8 @@
 
 pub(crate) mod condition;
 pub(crate) mod drains;
+#[cfg(test)]
+mod fixtures;
 mod pod_metadata;
 mod records;
 pub(crate) mod restart_status;

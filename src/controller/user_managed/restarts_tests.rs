@@ -1,8 +1,8 @@
-//! What the volumes and the update settings of a protected StatefulSet hold back.
+//! Tests when the volumes or update settings of a protected StatefulSet block the replacement of its pods.
 
 use serde_json::{Value, json};
 
-use super::tests::{cached, pod_spec};
+use super::fixtures::{cached, pod_spec};
 use crate::admission::join::fixtures::{admit, admit_create, chart_stateful_set, merge_at, mounted_at};
 use crate::controller::discovery::decide::{Plan, make_plan};
 use crate::controller::model::options::Options;
@@ -16,7 +16,7 @@ fn annotated(set: Value, name: &str, value: &str) -> Value {
     merge_at(set, "/metadata/annotations", &json!({ name: value }))
 }
 
-/// The protected StatefulSet `a` with two pods, as its user wrote it.
+/// Returns the protected StatefulSet `a` with two pods, before admission.
 fn protected() -> Value {
     let set = annotated(
         merge_at(chart_stateful_set("a"), "/spec/replicas", &json!(2)),
@@ -26,10 +26,11 @@ fn protected() -> Value {
     annotated(set, labels::PROTECT, "true")
 }
 
-/// The plan at second 1000 for a stored StatefulSet whose pods are still those of `earlier`, and Ready since second 0.
-fn plan(stored: &Value, earlier: &Value) -> Plan {
+/// Plans at second 1000 for a stored StatefulSet whose pods were built from `old`, and have been Ready since second 0.
+fn plan(stored: &Value, old: &Value) -> Plan {
     let state = json!({ "metadata": { "uid": "a" }, "status": { "replicas": 2, "updateRevision": "new" } });
-    let (mut set, mut objects) = (merge_at(stored.clone(), "", &state), Objects::default());
+    let mut set = merge_at(stored.clone(), "", &state);
+    let mut objects = Objects::default();
     for ordinal in 0..2 {
         set = annotated(
             set,
@@ -41,10 +42,10 @@ fn plan(stored: &Value, earlier: &Value) -> Plan {
             "metadata": {
                 "name": name, "namespace": "stellar", "uid": name,
                 "labels": { labels::JOINED: "stellar-peers", labels::REVISION: "old" },
-                "annotations": earlier["spec"]["template"]["metadata"]["annotations"],
+                "annotations": old["spec"]["template"]["metadata"]["annotations"],
                 "ownerReferences": [{ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "a", "uid": "a", "controller": true }],
             },
-            "spec": pod_spec(earlier, &name),
+            "spec": pod_spec(old, &name),
             "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": at(0) }] },
         })));
     }
@@ -52,18 +53,17 @@ fn plan(stored: &Value, earlier: &Value) -> Plan {
     make_plan(&objects.observe(at(1000)), &Options::default())
 }
 
-fn holder(plan: &Plan) -> Option<&str> {
+fn slot_holder(plan: &Plan) -> Option<&str> {
     let mut writes = plan.slots.values().filter_map(|slots| slots.write.as_ref());
     Some(&writes.next()?.slots.first()?.node.name)
 }
 
-/// The message of pod 0.
-fn said(plan: &Plan) -> &str {
+fn message_of_pod_0(plan: &Plan) -> &str {
     &plan.user_managed.statuses[&NodeId::new("stellar", "a-0")].0.message
 }
 
-/// The same StatefulSet with its ledger on a volume of this source.
-fn on(source: Value) -> Value {
+/// Like [`protected`], but with a volume from this `source` instead of the PVC template.
+fn with_ledger_volume(source: Value) -> Value {
     let set = merge_at(protected(), "/spec/volumeClaimTemplates", &json!([]));
     merge_at(
         set,
@@ -72,151 +72,161 @@ fn on(source: Value) -> Value {
     )
 }
 
+fn with_pvc(name: &str) -> Value {
+    with_ledger_volume(json!({ "persistentVolumeClaim": { "claimName": name } }))
+}
+
 #[test]
-fn a_template_that_looks_for_the_ledger_elsewhere_waits_for_approval() {
-    let claim = |name: &str| on(json!({ "persistentVolumeClaim": { "claimName": name } }));
-    let below = |field: &str| {
-        let mounts = json!([{ "name": "ledger", "mountPath": "/var/lib/stellar", field: "core" }]);
-        merge_at(protected(), "/spec/template/spec/containers/0/volumeMounts", &mounts)
-    };
-    for (name, earlier, written, waits) in [
-        ("the same PVC", claim("old"), claim("old"), false),
-        ("the PVC of the claim template", protected(), claim("ledger-a-0"), false),
-        ("another PVC", claim("old"), claim("new"), true),
-        ("a new claim template", claim("old"), protected(), true),
-        ("a new subPath", protected(), below("subPath"), true),
-        ("a dropped subPathExpr", below("subPathExpr"), protected(), true),
+fn template_that_keeps_the_same_pvc_needs_no_approval() {
+    for (case, old, new) in [
+        ("same PVC", with_pvc("old"), with_pvc("old")),
+        ("PVC of the former PVC template", protected(), with_pvc("ledger-a-0")),
     ] {
-        let stored = admit_create(&written);
-        let first = plan(&stored, &earlier);
-        assert_eq!(holder(&first), (!waits).then_some("a-0"), "{name}");
-        if waits {
-            let accepting = annotated(stored.clone(), labels::ACCEPT_DATA_LOSS, "true");
-            assert_eq!(
-                holder(&plan(&accepting, &earlier)),
-                None,
-                "{name}: that annotation outlasts its change"
-            );
-            let (_, hash) = said(&first).split_once("approve-restart=").unwrap();
-            let approved = annotated(stored, labels::APPROVE_RESTART, &hash[..12]);
-            assert_eq!(holder(&plan(&approved, &earlier)), Some("a-0"), "{name}");
-        }
+        assert_eq!(slot_holder(&plan(&admit_create(&new), &old)), Some("a-0"), "{case}");
     }
 }
 
 #[test]
-fn a_pod_is_judged_by_its_own_volumes() {
-    let (vague, empty) = (mounted_at(protected(), "/mnt/one"), on(json!({ "emptyDir": {} })));
-    let named = annotated(vague.clone(), labels::LEDGER_VOLUME, "ledger");
+fn template_that_changes_ledger_location_waits_for_approval() {
+    let mounted_with = |field: &str| {
+        let mounts = json!([{ "name": "ledger", "mountPath": "/var/lib/stellar", field: "core" }]);
+        merge_at(protected(), "/spec/template/spec/containers/0/volumeMounts", &mounts)
+    };
+
+    for (case, old, new) in [
+        ("another PVC", with_pvc("old"), with_pvc("new")),
+        ("new PVC template", with_pvc("old"), protected()),
+        ("new subPath", protected(), mounted_with("subPath")),
+        ("dropped subPathExpr", mounted_with("subPathExpr"), protected()),
+    ] {
+        let stored = admit_create(&new);
+        let waiting = plan(&stored, &old);
+        assert_eq!(slot_holder(&waiting), None, "{case}");
+
+        // This annotation is no approval, because it may be left over from an earlier change.
+        let accepting_loss = annotated(stored.clone(), labels::ACCEPT_DATA_LOSS, "true");
+        assert_eq!(slot_holder(&plan(&accepting_loss, &old)), None, "{case}");
+
+        let (_, hash) = message_of_pod_0(&waiting).split_once("approve-restart=").unwrap();
+        let approved = annotated(stored, labels::APPROVE_RESTART, &hash[..12]);
+        assert_eq!(slot_holder(&plan(&approved, &old)), Some("a-0"), "{case}");
+    }
+}
+
+/// Like [`protected`], but the PVC's mount path does not show that it contains the ledger.
+fn with_unrecognised_mount() -> Value {
+    mounted_at(protected(), "/mnt/one")
+}
+
+#[test]
+fn pod_is_not_replaced_when_its_ledger_could_be_lost() {
+    let pvc = protected();
     let renamed = merge_at(
         protected(),
         "/spec/template/spec/containers/0/name",
         &json!("stellar-core"),
     );
-    let read_only = on(json!({ "persistentVolumeClaim": { "claimName": "a", "readOnly": true } }));
-    for (name, earlier, written, goes) in [
-        ("a PVC", &protected(), &protected(), true),
-        ("a renamed container", &renamed, &protected(), true),
-        ("an emptyDir", &empty, &protected(), false),
+    let empty_dir = with_ledger_volume(json!({ "emptyDir": {} }));
+    let ephemeral = with_ledger_volume(json!({ "ephemeral": {} }));
+    let host_path = with_ledger_volume(json!({ "hostPath": { "path": "/a" } }));
+    let invalid_name = with_pvc(&"a".repeat(254));
+    let read_only = with_ledger_volume(json!({ "persistentVolumeClaim": { "claimName": "a", "readOnly": true } }));
+    let unrecognised = with_unrecognised_mount();
+    let declared = annotated(with_unrecognised_mount(), labels::LEDGER_VOLUME, "ledger");
+    let accepting_loss = annotated(protected(), labels::ACCEPT_DATA_LOSS, "true");
+
+    for (case, old, new, is_blocked) in [
+        ("PVC", &pvc, &pvc, false),
+        ("renamed container", &renamed, &pvc, false),
+        ("emptyDir", &empty_dir, &pvc, true),
+        ("ephemeral volume", &ephemeral, &pvc, true),
+        ("hostPath", &host_path, &pvc, true),
+        ("invalid PVC name", &pvc, &invalid_name, true),
+        ("read-only PVC", &read_only, &pvc, true),
+        ("PVC may hold other data", &unrecognised, &pvc, true),
+        ("new template drops the PVC", &pvc, &empty_dir, true),
+        ("declaration removed", &admit_create(&declared), &unrecognised, true),
+        ("PVC declared as ledger volume", &unrecognised, &declared, false),
         (
-            "a PVC that ends with its pod",
-            &on(json!({ "ephemeral": {} })),
-            &protected(),
+            "declared after pod start",
+            &admit_create(&unrecognised),
+            &declared,
             false,
         ),
-        (
-            "a hostPath",
-            &on(json!({ "hostPath": { "path": "/a" } })),
-            &protected(),
-            false,
-        ),
-        (
-            "a name that no PVC can have",
-            &protected(),
-            &on(json!({ "persistentVolumeClaim": { "claimName": "a".repeat(254) } })),
-            false,
-        ),
-        ("a read-only PVC", &read_only, &protected(), false),
-        ("a PVC that held something else", &vague, &protected(), false),
-        ("a template that drops the PVC", &protected(), &empty, false),
-        ("an earlier verdict of admission", &admit_create(&named), &vague, false),
-        ("a named PVC", &vague, &named, true),
-        (
-            "a PVC that is named after its pod started",
-            &admit_create(&vague),
-            &named,
-            true,
-        ),
-        ("a named emptyDir", &empty, &named, false),
-        (
-            "an accepted loss",
-            &empty,
-            &annotated(protected(), labels::ACCEPT_DATA_LOSS, "true"),
-            true,
-        ),
+        ("emptyDir declared as ledger volume", &empty_dir, &declared, true),
+        ("data loss accepted", &empty_dir, &accepting_loss, false),
     ] {
-        let plan = plan(&admit_create(written), earlier);
+        let plan = plan(&admit_create(new), old);
+
+        let message = message_of_pod_0(&plan);
         assert_eq!(
-            said(&plan).contains(labels::ACCEPT_DATA_LOSS),
-            !goes,
-            "{name}: {}",
-            said(&plan)
+            message.contains(labels::ACCEPT_DATA_LOSS),
+            is_blocked,
+            "{case}: {message}"
         );
-        assert!(goes || holder(&plan).is_none(), "{name}");
+        if is_blocked {
+            assert_eq!(slot_holder(&plan), None, "{case}");
+        }
     }
 }
 
 #[test]
-fn the_named_volume_counts_until_the_last_pod_has_left() {
-    let vague = mounted_at(protected(), "/mnt/one");
-    let mut stored = admit_create(&annotated(vague.clone(), labels::LEDGER_VOLUME, "ledger"));
+fn declared_ledger_volume_still_counts_after_join_label_is_removed() {
+    let old = with_unrecognised_mount();
+    let mut stored = admit_create(&annotated(old.clone(), labels::LEDGER_VOLUME, "ledger"));
     let leaving = merge_at(
-        vague.clone(),
+        old.clone(),
         "/spec/template/metadata/labels",
         &json!({ labels::JOIN: null }),
     );
-    for _ in 0..2 {
+
+    for update in ["first update", "second update"] {
         stored = admit(&leaving, Some(&stored), "").unwrap();
-        assert_eq!(holder(&plan(&stored, &vague)), Some("a-0"));
+
+        assert_eq!(slot_holder(&plan(&stored, &old)), Some("a-0"), "{update}");
     }
 }
 
 #[test]
-fn a_pod_below_a_stored_partition_waits_for_approval() {
-    let pinned = |partition: u8| {
-        admit_create(&merge_at(
-            protected(),
-            "/spec/updateStrategy/rollingUpdate/partition",
-            &json!(partition),
-        ))
+fn pod_below_the_update_partition_waits_for_approval() {
+    let with_partition = |partition: u8| {
+        let path = "/spec/updateStrategy/rollingUpdate/partition";
+        admit_create(&merge_at(protected(), path, &json!(partition)))
     };
-    for (partition, first) in [(0, Some("a-0")), (1, Some("a-1")), (2, None)] {
-        assert_eq!(holder(&plan(&pinned(partition), &protected())), first);
+
+    for (partition, expected) in [(0, Some("a-0")), (1, Some("a-1")), (2, None)] {
+        let plan = plan(&with_partition(partition), &protected());
+        assert_eq!(slot_holder(&plan), expected, "partition {partition}");
     }
-    let waiting = plan(&pinned(2), &protected());
-    let (name, hash) = said(&waiting).rsplit(' ').next().unwrap().split_once('=').unwrap();
-    assert_eq!(
-        holder(&plan(&annotated(pinned(2), name, hash), &protected())),
-        Some("a-0")
-    );
+
+    // The message ends with the annotation that approves the restart.
+    let waiting = plan(&with_partition(2), &protected());
+    let annotation = message_of_pod_0(&waiting).rsplit(' ').next().unwrap();
+    let (name, hash) = annotation.split_once('=').unwrap();
+    let approved = annotated(with_partition(2), name, hash);
+    assert_eq!(slot_holder(&plan(&approved, &protected())), Some("a-0"));
 }
 
 #[test]
-fn a_pod_waits_for_the_min_ready_seconds_of_the_others() {
-    let [over, waiting] = [1000, 1001].map(|seconds| {
-        plan(
-            &admit_create(&merge_at(protected(), "/spec/minReadySeconds", &json!(seconds))),
-            &protected(),
-        )
-    });
-    assert_eq!((holder(&over), holder(&waiting)), (Some("a-0"), None));
-    assert!(said(&waiting).contains("minReadySeconds of 1001"), "{}", said(&waiting));
+fn replacement_waits_until_other_pods_are_ready_for_min_ready_seconds() {
+    let plan_with_min_ready = |seconds: u32| {
+        let stored = admit_create(&merge_at(protected(), "/spec/minReadySeconds", &json!(seconds)));
+        plan(&stored, &protected())
+    };
+
+    assert_eq!(slot_holder(&plan_with_min_ready(1000)), Some("a-0"));
+
+    let waiting = plan_with_min_ready(1001);
+    assert_eq!(slot_holder(&waiting), None);
+    let message = message_of_pod_0(&waiting);
+    assert!(message.contains("minReadySeconds of 1001"), "{message}");
     assert_eq!(waiting.wake, Some(at(1001)));
 }
 
 #[test]
-fn the_command_that_skips_a_wait_warns_of_a_halt() {
+fn advice_to_delete_a_waiting_pod_warns_that_network_may_halt() {
     let plan = plan(&admit_create(&protected()), &protected());
+
     let (waiting, _) = &plan.user_managed.statuses[&NodeId::new("stellar", "a-1")];
     let advice = "which can halt the network: kubectl delete pod a-1 --namespace stellar";
     assert!(waiting.message.contains(advice), "{waiting:?}");
