@@ -1,12 +1,13 @@
-//! Properties of the additions that hold for every object.
+//! Property tests of the mutating webhook, on random StellarNodes and validator StatefulSets.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::context::NoContext;
-use super::fixtures::{Known, horizon, mutate, proptest_config, stateful_set, validate, validator, with_value};
+use super::fixtures::{
+    Known, horizon, mutate, mutated, proptest_config, stateful_set, validate, validator, with_value,
+};
 use super::mutate::apply;
-use super::mutate_tests::mutated;
 
 /// Removes the fields that the webhook may add.
 fn without_additions(mut object: Value, before: &Value) -> Value {
@@ -22,6 +23,7 @@ fn without_additions(mut object: Value, before: &Value) -> Value {
         }
         return object;
     }
+
     if before["metadata"]["annotations"].is_null() {
         object["metadata"].as_object_mut().unwrap().remove("annotations");
     } else if before["metadata"]["annotations"]["stellar.org/peer-port"].is_null() {
@@ -30,13 +32,14 @@ fn without_additions(mut object: Value, before: &Value) -> Value {
             .unwrap()
             .remove("stellar.org/peer-port");
     }
+
     let containers = object
         .pointer_mut("/spec/template/spec/containers")
         .and_then(Value::as_array_mut);
     for (index, container) in containers.into_iter().flatten().enumerate() {
-        let was = &before["spec"]["template"]["spec"]["containers"][index];
+        let original = &before["spec"]["template"]["spec"]["containers"][index];
         for list in ["env", "ports"] {
-            match was[list].as_array() {
+            match original[list].as_array() {
                 Some(old) => container[list].as_array_mut().unwrap().truncate(old.len()),
                 None => drop(container.as_object_mut().unwrap().remove(list)),
             }
@@ -57,6 +60,7 @@ fn container() -> impl Strategy<Value = Value> {
         prop::sample::select(vec!["KNOWN_PEERS", "A", "B"]),
         0..3,
     ));
+
     (name, ports, env).prop_map(|(name, ports, env)| {
         let mut container = json!({ "name": name, "unknown": { "field": [1, 2.50, "ü"] } });
         if let Some(ports) = ports {
@@ -96,9 +100,9 @@ fn any_node() -> impl Strategy<Value = Value> {
         json!(null),
         json!({}),
     ]));
-    (prop::option::of(port_number()), reference, any::<bool>()).prop_map(|(port, reference, horizontal)| {
-        let mut object = if horizontal { horizon() } else { validator("v1") };
-        if !horizontal {
+    (prop::option::of(port_number()), reference, any::<bool>()).prop_map(|(port, reference, is_horizon)| {
+        let mut object = if is_horizon { horizon() } else { validator("v1") };
+        if !is_horizon {
             let config = &mut object["spec"]["validatorConfig"];
             if let Some(port) = port {
                 config["peerPort"] = json!(port);
@@ -113,9 +117,9 @@ fn any_node() -> impl Strategy<Value = Value> {
 }
 
 /// An object with one part replaced by a value of another type.
-fn any_object() -> impl Strategy<Value = Value> {
-    let whole = prop_oneof![any_node(), any_stateful_set()];
-    let place = prop::sample::select(vec![
+fn malformed_object() -> impl Strategy<Value = Value> {
+    let well_formed = prop_oneof![any_node(), any_stateful_set()];
+    let pointer = prop::sample::select(vec![
         "/metadata",
         "/metadata/labels",
         "/metadata/annotations",
@@ -134,7 +138,7 @@ fn any_object() -> impl Strategy<Value = Value> {
         "/spec/replicas",
         "/spec/network",
     ]);
-    let junk = prop::sample::select(vec![
+    let replacement = prop::sample::select(vec![
         json!(null),
         json!(true),
         json!(7),
@@ -144,13 +148,14 @@ fn any_object() -> impl Strategy<Value = Value> {
         json!([null, 1, "a", {}]),
         json!({}),
     ]);
-    (whole, place, junk).prop_map(|(mut object, place, junk)| {
-        if let Some(found) = object.pointer_mut(place) {
-            *found = junk;
-        } else if let Some((parent, name)) = place.rsplit_once('/')
+
+    (well_formed, pointer, replacement).prop_map(|(mut object, pointer, replacement)| {
+        if let Some(found) = object.pointer_mut(pointer) {
+            *found = replacement;
+        } else if let Some((parent, name)) = pointer.rsplit_once('/')
             && let Some(parent) = object.pointer_mut(parent).and_then(Value::as_object_mut)
         {
-            parent.insert(name.to_owned(), junk);
+            parent.insert(name.to_owned(), replacement);
         }
         object
     })
@@ -160,23 +165,26 @@ proptest! {
     #![proptest_config(proptest_config())]
 
     #[test]
-    fn applied_to_its_own_output_it_is_empty(object in prop_oneof![any_node(), any_stateful_set(), any_object()]) {
-        let once = mutated(&object);
-        prop_assert_eq!(mutate(&once, None, &NoContext).patch.0, vec![], "{}", once);
+    fn mutation_is_idempotent(object in prop_oneof![any_node(), any_stateful_set(), malformed_object()]) {
+        let stored = mutated(&object);
+
+        prop_assert_eq!(mutate(&stored, None, &NoContext).patch.0, vec![], "{}", stored);
     }
 
     #[test]
-    fn with_a_stellar_node_too(object in any_stateful_set(), port in 1024..12000_u16) {
+    fn mutation_is_idempotent_beside_a_stellar_node(object in any_stateful_set(), port in 1024..12000_u16) {
         let context = Known(vec![with_value(validator("v1"), "/spec/validatorConfig/peerPort", &json!(port))]);
-        let mut once = object;
-        apply(&mut once, &context).expect("the patch applies");
-        prop_assert_eq!(mutate(&once, None, &context).patch.0, vec![], "{}", once);
+        let mut stored = object;
+        apply(&mut stored, &context).expect("the patch applies");
+
+        prop_assert_eq!(mutate(&stored, None, &context).patch.0, vec![], "{}", stored);
     }
 
     #[test]
-    fn everything_else_stays(object in prop_oneof![any_node(), any_stateful_set()]) {
+    fn mutation_changes_nothing_except_its_additions(object in prop_oneof![any_node(), any_stateful_set()]) {
         let stored = mutated(&object);
         let stripped = without_additions(stored, &object);
+
         let mut expected = object.clone();
         // An addition may replace a null; removing the addition does not restore it.
         if let Some(config) = expected.pointer_mut("/spec/validatorConfig").and_then(Value::as_object_mut) {
@@ -186,7 +194,7 @@ proptest! {
     }
 
     #[test]
-    fn what_passes_before_passes_after(object in prop_oneof![any_node(), any_stateful_set()]) {
+    fn valid_object_stays_valid_after_mutation(object in prop_oneof![any_node(), any_stateful_set()]) {
         if validate(&object, None, &NoContext).passes() {
             let after = validate(&mutated(&object), None, &NoContext);
             prop_assert!(after.passes(), "{:?}", after);
@@ -194,7 +202,7 @@ proptest! {
     }
 
     #[test]
-    fn no_shape_is_a_panic(object in any_object(), old in any_object()) {
+    fn malformed_object_causes_no_panic_or_multi_line_error(object in malformed_object(), old in malformed_object()) {
         let verdict = validate(&object, Some(&old), &NoContext);
         for error in &verdict.errors {
             prop_assert!(!error.message.contains('\n'));

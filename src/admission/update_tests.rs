@@ -1,113 +1,118 @@
-//! Updates: changes that are refused, and problems that the stored object already has.
+//! Tests the validation of updates: which changes are refused, and which problems of the stored object are tolerated.
 
 use serde_json::{Value, json};
 
-use super::context::NoContext;
-use super::fixtures::{horizon, validate, validator, with_value};
+use super::fixtures::{
+    NO_ERRORS, error_fields, horizon, invalid_validator, validate_create, validate_update, validator, with_config,
+    with_spec,
+};
 use super::validate::validate_stored;
-use super::validate_tests::{config, fields};
 
-#[test]
-fn what_must_not_change_or_shrink_does_not() {
-    let sized = |size: &str| with_value(validator("v1"), "/spec/storage", &json!({ "size": size }));
-    let class = |class: &Value| with_value(sized("1Gi"), "/spec/storage/storageClass", class);
-    for (old, new, field) in [
-        (sized("100Gi"), sized("99Gi"), Some("spec.storage.size")),
-        (validator("v1"), sized("99Gi"), Some("spec.storage.size")),
-        (sized("1Gi"), sized("1024Mi"), None),
-        (sized("1Gi"), sized("2Gi"), None),
-        (
-            class(&json!("a")),
-            class(&json!("b")),
-            Some("spec.storage.storageClass"),
-        ),
-        (class(&json!("a")), sized("1Gi"), Some("spec.storage.storageClass")),
-        (sized("1Gi"), class(&json!("a")), Some("spec.storage.storageClass")),
-        (
-            validator("v1"),
-            with_value(validator("v1"), "/spec/network", &json!("mainnet")),
-            Some("spec.network"),
-        ),
-        (
-            validator("v1"),
-            with_value(validator("v1"), "/spec/network", &json!("Testnet")),
-            None,
-        ),
-    ] {
-        let verdict = validate(&new, Some(&old), &NoContext);
-        assert_eq!(fields(&verdict), Vec::from_iter(field), "{old} → {new}");
-    }
-    let verdict = validate(&horizon(), Some(&validator("v1")), &NoContext);
-    assert_eq!(fields(&verdict), ["spec.nodeType"]);
+fn validator_with(path: &str, value: impl Into<Value>) -> Value {
+    with_spec(validator("v1"), path, value)
 }
 
 #[test]
-fn only_a_new_node_is_refused_for_a_class_that_cannot_exist() {
+fn update_cannot_shrink_volume_or_change_class_network_or_node_type() {
+    let sized = |size: &str| validator_with("storage/size", size);
+    let class = |class: &str| with_spec(sized("1Gi"), "storage/storageClass", class);
+
+    #[rustfmt::skip]
+    let cases = [
+        ("smaller volume", sized("100Gi"), sized("99Gi"), Some("spec.storage.size")),
+        ("smaller than the default", validator("v1"), sized("99Gi"), Some("spec.storage.size")),
+        ("same size in another unit", sized("1Gi"), sized("1024Mi"), None),
+        ("larger volume", sized("1Gi"), sized("2Gi"), None),
+        ("class changed", class("a"), class("b"), Some("spec.storage.storageClass")),
+        ("class removed", class("a"), sized("1Gi"), Some("spec.storage.storageClass")),
+        ("class added", sized("1Gi"), class("a"), Some("spec.storage.storageClass")),
+        ("another network", validator("v1"), validator_with("network", "mainnet"), Some("spec.network")),
+        ("same network in another spelling", validator("v1"), validator_with("network", "Testnet"), None),
+        ("another node type", validator("v1"), horizon(), Some("spec.nodeType")),
+    ];
+    for (case, old, new, field) in cases {
+        assert_eq!(error_fields(&validate_update(&new, &old)), field.as_slice(), "{case}");
+    }
+}
+
+#[test]
+fn invalid_storage_class_name_is_refused_only_on_creation() {
     for (class, field) in [
         ("FILL_IN", Some("spec.storage.storageClass")),
         ("fast", None),
         ("", None),
     ] {
-        let node = with_value(validator("v1"), "/spec/storage", &json!({ "storageClass": class }));
-        assert_eq!(fields(&validate(&node, None, &NoContext)), Vec::from_iter(field));
-        assert_eq!(validate(&node, Some(&node), &NoContext).errors, []);
-        assert_eq!(validate_stored(&(&node).into()).errors, []);
+        let node = validator_with("storage/storageClass", class);
+
+        assert_eq!(error_fields(&validate_create(&node)), field.as_slice(), "{class:?}");
+        assert_eq!(error_fields(&validate_update(&node, &node)), NO_ERRORS, "{class:?}");
+        assert_eq!(error_fields(&validate_stored(&(&node).into())), NO_ERRORS, "{class:?}");
     }
 }
 
 #[test]
-fn an_old_problem_is_a_warning_and_a_new_one_is_not() {
-    let old = config("peerPort", &json!(11626));
-    let suspended = with_value(old.clone(), "/spec/suspended", &json!(true));
-    let verdict = validate(&suspended, Some(&old), &NoContext);
-    assert!(verdict.passes());
+fn error_that_stored_object_already_has_is_only_a_warning() {
+    let old = invalid_validator();
+
+    let verdict = validate_update(&with_spec(old.clone(), "suspended", true), &old);
+
+    assert!(verdict.passes(), "{verdict:?}");
+    let expected = "as before, spec.validatorConfig.peerPort: 11626";
+    assert!(verdict.warnings[0].contains(expected), "{verdict:?}");
+}
+
+#[test]
+fn update_that_introduces_an_error_is_refused() {
+    let out_of_range = with_config(validator("v1"), "peerPort", 70000);
+
+    for (case, old, new) in [
+        ("another error in the same field", invalid_validator(), out_of_range),
+        ("first error", validator("v1"), invalid_validator()),
+    ] {
+        let verdict = validate_update(&new, &old);
+
+        assert_eq!(error_fields(&verdict), ["spec.validatorConfig.peerPort"], "{case}");
+    }
+}
+
+/// Returns a validator with one sidecar per image. A sidecar without an image is invalid.
+fn with_sidecar_images(images: &[Option<&str>]) -> Value {
+    let security = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
+    let sidecars = images.iter().enumerate().map(
+        |(index, image)| json!({ "name": format!("sidecar-{index}"), "image": image, "securityContext": security }),
+    );
+    validator_with("sidecars", sidecars.collect::<Value>())
+}
+
+#[test]
+fn stored_error_is_still_tolerated_when_its_list_index_changes() {
+    let old = with_sidecar_images(&[Some("a:1"), None]);
+    assert_eq!(error_fields(&validate_create(&old)), ["spec.sidecars[1].image"]);
+
+    let verdict = validate_update(&with_sidecar_images(&[None]), &old);
+
+    assert!(verdict.passes(), "{verdict:?}");
+    let start = "as before, spec.sidecars[0].image";
     assert!(
-        verdict.warnings[0].contains("as before, spec.validatorConfig.peerPort: 11626"),
+        verdict.warnings.iter().any(|warning| warning.starts_with(start)),
         "{verdict:?}"
-    );
-    let worse = config("peerPort", &json!(70000));
-    assert_eq!(
-        fields(&validate(&worse, Some(&old), &NoContext)),
-        ["spec.validatorConfig.peerPort"]
-    );
-    assert_eq!(
-        fields(&validate(&old, Some(&validator("v1")), &NoContext)),
-        ["spec.validatorConfig.peerPort"]
     );
 }
 
 #[test]
-fn an_old_problem_stays_one_where_others_before_it_go() {
-    let node = |images: &[Option<&str>]| {
-        let sidecar = |(place, image): (usize, &Option<&str>)| {
-            let security = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
-            json!({ "name": format!("sidecar-{place}"), "image": image, "securityContext": security })
-        };
-        let sidecars: Vec<Value> = images.iter().enumerate().map(sidecar).collect();
-        with_value(validator("v1"), "/spec/sidecars", &json!(sidecars))
-    };
-    let old = node(&[Some("a:1"), None]);
-    assert_eq!(fields(&validate(&old, None, &NoContext)), ["spec.sidecars[1].image"]);
-    let verdict = validate(&node(&[None]), Some(&old), &NoContext);
-    assert!(verdict.passes(), "{verdict:?}");
-    assert!(
-        verdict
-            .warnings
-            .iter()
-            .any(|one| one.starts_with("as before, spec.sidecars[0].image")),
-        "{verdict:?}"
-    );
-    // One known problem excuses only one error.
-    let verdict = validate(&node(&[Some("a:1"), None, None]), Some(&old), &NoContext);
-    assert_eq!(fields(&verdict), ["spec.sidecars[2].image"]);
-    let verdict = validate(&node(&[None, None]), Some(&old), &NoContext);
+fn one_stored_error_excuses_only_one_error_of_its_kind() {
+    let old = with_sidecar_images(&[Some("a:1"), None]);
+
+    let verdict = validate_update(&with_sidecar_images(&[Some("a:1"), None, None]), &old);
+    assert_eq!(error_fields(&verdict), ["spec.sidecars[2].image"]);
+
+    let verdict = validate_update(&with_sidecar_images(&[None, None]), &old);
     assert_eq!(verdict.errors.len(), 1, "{verdict:?}");
 }
 
 #[test]
-fn an_older_version_of_a_validator_is_warned_of() {
-    let of = |version: &str| with_value(validator("v1"), "/spec/version", &json!(version));
-    for (was, now, warned) in [
+fn risky_validator_downgrade_gets_one_warning_that_version_is_older() {
+    for (old, new, is_warned) in [
         ("26.0.1", "26.0.0", false),
         ("26.0.1-3109.e78c97ed0.jammy", "25.9.0-3000.0000000.noble", true),
         ("v26.0.1", "v25", true),
@@ -115,20 +120,29 @@ fn an_older_version_of_a_validator_is_warned_of() {
         ("9.0.0", "10.0.0", false),
         ("26.0.1", "latest", false),
     ] {
-        let verdict = validate(&of(now), Some(&of(was)), &NoContext);
-        assert!(verdict.passes());
-        let warnings = verdict.warnings.iter().filter(|one| one.contains("is older than"));
-        assert_eq!(warnings.count(), usize::from(warned), "{was} → {now}: {verdict:?}");
+        let verdict = validate_update(&validator_with("version", new), &validator_with("version", old));
+
+        assert!(verdict.passes(), "{old} to {new}: {verdict:?}");
+        let warnings = verdict
+            .warnings
+            .iter()
+            .filter(|warning| warning.contains("is older than"));
+        assert_eq!(warnings.count(), usize::from(is_warned), "{old} to {new}: {verdict:?}");
     }
-    let horizon = |version: &str| with_value(horizon(), "/spec/version", &json!(version));
-    let verdict = validate(&horizon("22.0.0"), Some(&horizon("23.0.0")), &NoContext);
-    assert!(verdict.warnings.iter().any(|one| one.contains("older Horizon")));
 }
 
 #[test]
-fn an_older_version_than_before_is_a_warning() {
-    let of = |version: &str| with_value(validator("v1"), "/spec/version", &json!(version));
-    for (was, now, warned) in [
+fn horizon_downgrade_gets_warning() {
+    let [old, new] = ["23.0.0", "22.0.0"].map(|version| with_spec(horizon(), "version", version));
+
+    let verdict = validate_update(&new, &old);
+
+    assert!(verdict.warnings.iter().any(|warning| warning.contains("older Horizon")));
+}
+
+#[test]
+fn version_change_gets_no_warning_unless_it_is_a_risky_downgrade() {
+    for (old, new, is_warned) in [
         ("26.0.1-3109.e78c97ed0.jammy", "25.2.0-2998.abc.jammy", true),
         ("v26.0.1", "26.0.0", false),
         ("25.1", "25.0.9", true),
@@ -138,44 +152,38 @@ fn an_older_version_than_before_is_a_warning() {
         ("latest", "26.0.1", false),
         ("26.0.1", "my-build", false),
     ] {
-        let verdict = validate(&of(now), Some(&of(was)), &NoContext);
-        assert!(verdict.passes());
-        let found = verdict.warnings.iter().any(|text| text.starts_with("spec.version:"));
-        assert_eq!(found, warned, "{was} to {now}: {verdict:?}");
+        let verdict = validate_update(&validator_with("version", new), &validator_with("version", old));
+
+        assert!(verdict.passes(), "{old} to {new}: {verdict:?}");
+        let has_warning = verdict.warnings.iter().any(|text| text.starts_with("spec.version:"));
+        assert_eq!(has_warning, is_warned, "{old} to {new}: {verdict:?}");
     }
 }
 
 #[test]
-fn a_validators_data_is_never_moved() {
-    let database = json!({ "secretKeyRef": { "name": "db", "key": "url" } });
-    let other = json!({ "secretKeyRef": { "name": "other", "key": "url" } });
-    let none = validator("v1");
-    let changed = |field: &str, value: &Value| with_value(none.clone(), &format!("/spec/{field}"), value);
-    let mode = |mode: &str| changed("storage", &json!({ "mode": mode }));
-    for (before, after, refused) in [
-        (&none, mode("PersistentVolume"), None),
-        (&mode("PersistentVolume"), none.clone(), None),
-        (&none, mode("EmptyDir"), Some("spec.storage.mode")),
-        (&mode("EmptyDir"), none.clone(), Some("spec.storage.mode")),
-        (
-            &none,
-            changed("validatorConfig/database", &database),
-            Some("spec.validatorConfig.database"),
-        ),
-        (
-            &changed("validatorConfig/database", &database),
-            none.clone(),
-            Some("spec.validatorConfig.database"),
-        ),
-        (
-            &changed("validatorConfig/database", &database),
-            changed("validatorConfig/database", &other),
-            None,
-        ),
-        (&none, changed("validatorConfig/peersAs", &json!("Preferred")), None),
-    ] {
-        let verdict = validate(&after, Some(before), &NoContext);
-        let fields: Vec<&str> = verdict.errors.iter().map(|error| error.field.as_str()).collect();
-        assert_eq!(fields, refused.as_slice(), "{verdict:?}");
+fn update_cannot_move_ledger_to_another_storage_mode_or_database_type() {
+    let default = || validator("v1");
+    let mode = |mode: &str| validator_with("storage/mode", mode);
+    let postgres = |secret: &str| {
+        with_config(
+            default(),
+            "database/secretKeyRef",
+            json!({ "name": secret, "key": "url" }),
+        )
+    };
+
+    #[rustfmt::skip]
+    let cases = [
+        ("default mode written out", default(), mode("PersistentVolume"), None),
+        ("default mode omitted", mode("PersistentVolume"), default(), None),
+        ("to emptyDir", default(), mode("EmptyDir"), Some("spec.storage.mode")),
+        ("from emptyDir", mode("EmptyDir"), default(), Some("spec.storage.mode")),
+        ("to PostgreSQL", default(), postgres("db"), Some("spec.validatorConfig.database")),
+        ("from PostgreSQL", postgres("db"), default(), Some("spec.validatorConfig.database")),
+        ("another Secret", postgres("db"), postgres("other"), None),
+        ("unrelated setting", default(), with_config(default(), "peersAs", "Preferred"), None),
+    ];
+    for (case, old, new, field) in cases {
+        assert_eq!(error_fields(&validate_update(&new, &old)), field.as_slice(), "{case}");
     }
 }

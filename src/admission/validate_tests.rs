@@ -1,84 +1,87 @@
-//! One case for each rule that refuses an object or warns about it.
+//! Tests the validating webhook's basic rules for a new StellarNode or validator StatefulSet.
 
 use serde_json::{Value, json};
 
-use super::context::NoContext;
-use super::fixtures::{horizon, stateful_set, validate, validator, with_value};
+use super::fixtures::{
+    error_fields, horizon, invalid_validator, stateful_set, validate_create, validate_update, validator, with_config,
+    with_peer_port_annotation, with_spec, with_value,
+};
 use super::validate::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 
-pub(super) fn config(field: &str, value: &Value) -> Value {
-    with_value(validator("v1"), &format!("/spec/validatorConfig/{field}"), value)
+const PORT_ANNOTATION: &str = "metadata.annotations[stellar.org/peer-port]";
+
+fn validator_spec(field: &str, value: Value) -> Value {
+    with_spec(validator("v1"), field, value)
 }
 
-fn core(ports: &Value) -> Value {
-    stateful_set(&json!([{ "name": "stellar-core", "ports": ports }]))
+fn validator_config(field: &str, value: Value) -> Value {
+    with_config(validator("v1"), field, value)
 }
 
-fn annotated(object: Value, port: &str) -> Value {
-    with_value(
-        object,
-        "/metadata/annotations",
-        &json!({ "stellar.org/peer-port": port }),
+fn kms_validator(seed_path: &str) -> Value {
+    with_config(
+        validator_config("keySource", json!("KMS")),
+        "kmsConfig/seedPath",
+        seed_path,
     )
 }
 
-pub(super) fn fields(verdict: &Verdict) -> Vec<&str> {
-    verdict.errors.iter().map(|error| error.field.as_str()).collect()
+fn set_with_ports(ports: &Value) -> Value {
+    stateful_set(&json!([{ "name": "stellar-core", "ports": ports }]))
 }
 
-/// Asserts that the object is refused only for this field, with these words in the message.
+fn set_with_annotated_port(port: &str) -> Value {
+    with_peer_port_annotation(set_with_ports(&json!([])), port)
+}
+
+/// Asserts that the object is refused only for `field`, with each of the `needles` in the message.
 #[track_caller]
-fn refused(object: &Value, field: &str, words: &[&str]) {
-    let verdict = validate(object, None, &NoContext);
-    assert_eq!(fields(&verdict), [field], "{verdict:?}");
-    for word in words {
-        assert!(verdict.errors[0].message.contains(word), "{word:?} in {verdict:?}");
+fn assert_refused(case: &str, object: &Value, field: &str, needles: &[&str]) {
+    let verdict = validate_create(object);
+    assert_eq!(error_fields(&verdict), [field], "{case}: {verdict:?}");
+    for needle in needles {
+        assert!(
+            verdict.errors[0].message.contains(needle),
+            "{case}: {needle:?} in {verdict:?}"
+        );
     }
 }
 
 #[track_caller]
-fn accepted(object: &Value) {
-    let verdict = validate(object, None, &NoContext);
-    assert!(verdict.passes() && verdict.warnings.is_empty(), "{verdict:?}");
-}
-
-#[track_caller]
-fn warned(object: &Value, words: &str) {
-    let verdict = validate(object, None, &NoContext);
-    assert!(verdict.passes(), "{verdict:?}");
-    assert!(
-        verdict.warnings.iter().any(|warning| warning.contains(words)),
-        "{words:?} in {verdict:?}"
-    );
+fn assert_no_error_or_warning(case: &str, object: &Value) {
+    let verdict = validate_create(object);
+    assert!(verdict.passes() && verdict.warnings.is_empty(), "{case}: {verdict:?}");
 }
 
 #[test]
-fn sound_objects_pass_in_silence() {
-    accepted(&validator("v1"));
-    accepted(&horizon());
-    accepted(&config("peerPort", &json!(1024)));
-    accepted(&config("peerPort", &json!(65535)));
-    accepted(&core(
-        &json!([{ "name": "peer", "containerPort": 11625 }, { "name": "http", "containerPort": 11626 }]),
-    ));
-    accepted(&annotated(core(&json!([])), "11625"));
-    accepted(&validator(&"a".repeat(52)));
-    accepted(&with_value(
-        config("keySource", &json!("KMS")),
-        "/spec/validatorConfig/kmsConfig",
-        &json!({ "seedPath": "/mnt/seed" }),
-    ));
-    accepted(&json!({ "apiVersion": "v1", "kind": "Pod" }));
-    let unlabelled = with_value(annotated(core(&json!([])), "70000"), "/metadata/labels", &json!({}));
-    accepted(&unlabelled);
+fn valid_objects_get_no_error_or_warning() {
+    let both_ports = json!([{ "name": "peer", "containerPort": 11625 }, { "name": "http", "containerPort": 11626 }]);
+    let unlabelled = with_value(set_with_annotated_port("70000"), "/metadata/labels", &json!({}));
+    let mut paused = validator("v1");
+    paused["metadata"]["annotations"] = json!({ "stellar.org/pause-restarts": "" });
+
+    for (case, object) in [
+        ("validator", validator("v1")),
+        ("Horizon", horizon()),
+        ("lowest unprivileged port", validator_config("peerPort", json!(1024))),
+        ("highest port", validator_config("peerPort", json!(65535))),
+        ("StatefulSet with ports", set_with_ports(&both_ports)),
+        ("StatefulSet with annotation", set_with_annotated_port("11625")),
+        ("longest name", validator(&"a".repeat(52))),
+        ("seed in a file", kms_validator("/mnt/seed")),
+        ("known annotation", paused),
+        ("another kind", json!({ "apiVersion": "v1", "kind": "Pod" })),
+        ("unrelated StatefulSet", unlabelled),
+    ] {
+        assert_no_error_or_warning(case, &object);
+    }
 }
 
 #[test]
-fn a_bad_peer_port_is_refused() {
-    let field = "spec.validatorConfig.peerPort";
-    for (port, words) in [
+fn invalid_or_reserved_peer_port_is_refused() {
+    for (port, needles) in [
         (json!(0), ["0 is not a port", "1 to 65535"]),
         (json!(65536), ["65536 is not a port", "1 to 65535"]),
         (json!(-1), ["-1 is not a port", "1 to 65535"]),
@@ -87,264 +90,233 @@ fn a_bad_peer_port_is_refused() {
         (json!(11626), ["stellar-core's HTTP port", "11625"]),
         (json!(11628), ["container \"health\"", "11625"]),
     ] {
-        refused(&config("peerPort", &port), field, &words);
+        let node = validator_config("peerPort", port.clone());
+
+        assert_refused(&port.to_string(), &node, "spec.validatorConfig.peerPort", &needles);
     }
-    warned(&config("peerPort", &json!(1023)), "below 1024");
-    warned(&annotated(core(&json!([])), "80"), "below 1024");
+}
+
+fn operator_managed_set() -> Value {
+    let mut set = stateful_set(&json!([{ "name": "stellar-core" }]));
+    set["metadata"]["labels"]["app.kubernetes.io/managed-by"] = json!(labels::OPERATOR);
+    set
 }
 
 #[test]
-fn a_stateful_set_with_one_seed_has_one_pod() {
-    let set = stateful_set(&json!([{ "name": "stellar-core" }]));
-    let own = with_value(
-        set.clone(),
-        "/metadata/labels/app.kubernetes.io~1managed-by",
-        &json!(labels::OPERATOR),
-    );
+fn second_replica_is_an_error_for_operator_stateful_set_and_else_a_warning() {
+    let user_set = stateful_set(&json!([{ "name": "stellar-core" }]));
     let selector = json!({ "matchLabels": { labels::NAME: labels::STELLAR_NODE, labels::INSTANCE: "a" } });
     let owner = json!([{ "apiVersion": labels::API_VERSION, "kind": labels::KIND, "name": "a", "uid": "1" }]);
-    for (object, refused) in [
-        (set.clone(), false),
-        (own.clone(), true),
-        (with_value(set.clone(), "/spec/selector", &selector), true),
-        (with_value(set, "/metadata/ownerReferences", &owner), true),
+
+    for (case, set, belongs_to_operator) in [
+        ("user's StatefulSet", user_set.clone(), false),
+        ("managed-by label", operator_managed_set(), true),
+        (
+            "operator's selector",
+            with_spec(user_set.clone(), "selector", selector),
+            true,
+        ),
+        ("owner", with_value(user_set, "/metadata/ownerReferences", &owner), true),
     ] {
-        for (replicas, too_many) in [(json!(0), false), (json!(1), false), (json!(2), true)] {
-            let object = with_value(object.clone(), "/spec/replicas", &replicas);
-            let verdict = validate(&object, None, &NoContext);
-            assert_eq!(verdict.passes(), !(refused && too_many), "{object} {verdict:?}");
-            assert_eq!(
-                verdict.warnings.is_empty(),
-                refused || !too_many,
-                "{object} {verdict:?}"
-            );
+        for replicas in [0, 1] {
+            assert_no_error_or_warning(case, &with_spec(set.clone(), "replicas", replicas));
         }
+
+        let verdict = validate_create(&with_spec(set, "replicas", 2));
+        assert_eq!(verdict.passes(), !belongs_to_operator, "{case}: {verdict:?}");
+        assert_eq!(verdict.warnings.is_empty(), belongs_to_operator, "{case}: {verdict:?}");
     }
-    // A stored object that violates the rule may be updated and corrected.
-    let two = with_value(own.clone(), "/spec/replicas", &json!(2));
-    assert!(validate(&two, Some(&two), &NoContext).passes());
-    assert!(
-        !validate(
-            &with_value(own.clone(), "/spec/replicas", &json!(3)),
-            Some(&two),
-            &NoContext
-        )
-        .passes()
-    );
-    assert!(validate(&own, Some(&two), &NoContext).passes());
 }
 
 #[test]
-fn a_stateful_set_must_not_contradict_itself() {
-    let annotation = "metadata.annotations[stellar.org/peer-port]";
-    for text in ["70000", "0", "", "+5", "11625 ", "peer"] {
-        refused(
-            &annotated(core(&json!([])), text),
-            annotation,
-            &["is not a port", "1 to 65535"],
-        );
+fn stateful_set_stored_with_two_replicas_may_shrink_but_not_grow() {
+    let with_replicas = |replicas: u8| with_spec(operator_managed_set(), "replicas", replicas);
+
+    for (replicas, is_allowed) in [(1, true), (2, true), (3, false)] {
+        let verdict = validate_update(&with_replicas(replicas), &with_replicas(2));
+
+        assert_eq!(verdict.passes(), is_allowed, "{replicas} replicas: {verdict:?}");
     }
-    refused(&annotated(core(&json!([])), "11626"), annotation, &["HTTP port"]);
-    let number = "spec.template.spec.containers[0].ports[0].containerPort";
-    let peer = |port: u32| core(&json!([{ "name": "core-peer", "containerPort": port }]));
-    refused(&peer(11626), number, &["HTTP port"]);
-    refused(&peer(70000), number, &["is not a port"]);
-    refused(
-        &annotated(peer(11625), "11700"),
-        number,
+}
+
+#[test]
+fn invalid_peer_port_annotation_is_refused() {
+    for text in ["70000", "0", "", "+5", "11625 ", "peer"] {
+        let set = set_with_annotated_port(text);
+        assert_refused(text, &set, PORT_ANNOTATION, &["is not a port", "1 to 65535"]);
+    }
+    assert_refused(
+        "11626",
+        &set_with_annotated_port("11626"),
+        PORT_ANNOTATION,
+        &["HTTP port"],
+    );
+}
+
+#[test]
+fn declared_peer_port_is_refused_when_invalid_or_different_from_annotation() {
+    let field = "spec.template.spec.containers[0].ports[0].containerPort";
+    let declared = |port: u32| set_with_ports(&json!([{ "name": "core-peer", "containerPort": port }]));
+    let mismatch = with_peer_port_annotation(declared(11625), "11700");
+
+    assert_refused("reserved", &declared(11626), field, &["HTTP port"]);
+    assert_refused("out of range", &declared(70000), field, &["is not a port"]);
+    assert_refused(
+        "mismatch",
+        &mismatch,
+        field,
         &["11625 differs from port 11700", "same port in both"],
     );
-    let two = stateful_set(&json!([
+}
+
+#[test]
+fn peer_port_is_refused_when_another_running_container_declares_it() {
+    let with_exporter = stateful_set(&json!([
         { "name": "exporter", "ports": [{ "containerPort": 11700 }] },
         { "name": "core", "ports": [{ "containerPort": 11626 }] },
     ]));
-    let sidecar = |policy: Value| {
-        with_value(
-            core(&json!([{ "name": "peer", "containerPort": 11700 }])),
-            "/spec/template/spec/initContainers",
-            &json!([{ "name": "health", "restartPolicy": policy, "ports": [{ "containerPort": 11700 }] }]),
-        )
-    };
-    accepted(&sidecar(Value::Null));
-    refused(
-        &sidecar(json!("Always")),
-        "spec.template.spec.containers[0].ports",
-        &["container \"health\""],
-    );
-    refused(
-        &annotated(two, "11700"),
-        annotation,
+    let set = with_peer_port_annotation(with_exporter, "11700");
+    assert_refused(
+        "container",
+        &set,
+        PORT_ANNOTATION,
         &["container \"exporter\"", "no other container"],
+    );
+
+    let with_init_container = |restart_policy: Option<&str>| {
+        let set = set_with_ports(&json!([{ "name": "peer", "containerPort": 11700 }]));
+        let init = json!({ "name": "health", "restartPolicy": restart_policy, "ports": [{ "containerPort": 11700 }] });
+        with_spec(set, "template/spec/initContainers", json!([init]))
+    };
+    assert_no_error_or_warning("init container", &with_init_container(None));
+    let field = "spec.template.spec.containers[0].ports";
+    assert_refused(
+        "sidecar",
+        &with_init_container(Some("Always")),
+        field,
+        &["container \"health\""],
     );
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_the_fix() {
-    let spec = |field: &str, value: Value| with_value(validator("v1"), &format!("/spec/{field}"), &value);
-    for (object, field, word) in [
-        (validator("v.1"), "metadata.name", "52"),
-        (validator("1v"), "metadata.name", "start with a letter"),
-        (validator("v-"), "metadata.name", "end with a letter or digit"),
-        (validator(&"a".repeat(53)), "metadata.name", "53 characters"),
-        (
-            spec("nodeType", json!("Core")),
-            "spec.nodeType",
-            "Validator, Horizon or SorobanRpc",
-        ),
-        (spec("replicas", json!(2)), "spec.replicas", "set replicas to 1"),
-        (spec("replicas", json!(0)), "spec.replicas", "suspended: true"),
-        (spec("horizonConfig", json!({})), "spec.horizonConfig", "remove it"),
-        (spec("validatorConfig", Value::Null), "spec.validatorConfig", "needs it"),
-        (
-            with_value(horizon(), "/spec/validatorConfig", &json!({})),
-            "spec.validatorConfig",
-            "spec.horizonConfig",
-        ),
-        (
-            with_value(horizon(), "/spec/horizonConfig/stellarCoreUrl", &json!("core:1")),
-            "spec.horizonConfig.stellarCoreUrl",
-            "http://",
-        ),
-        (
-            config("seedSecretRef", &json!("")),
-            "spec.validatorConfig.seedSecretRef",
-            "Secret",
-        ),
-        (
-            config("seedSecretRef", &json!("My_Seed")),
-            "spec.validatorConfig.seedSecretRef",
-            "lowercase letters",
-        ),
-        (
-            config("seedSecretKey", &json!("my/seed")),
-            "spec.validatorConfig.seedSecretKey",
-            "letters",
-        ),
-        (
-            config("helperResources", &json!({ "limits": { "cpu": "two" } })),
-            "spec.validatorConfig.helperResources.limits.cpu",
-            "500m",
-        ),
-        (
-            config("knownPeersRef", &json!({ "name": "v1-config" })),
-            "spec.validatorConfig.knownPeersRef.name",
-            "stellar-peers",
-        ),
-        (
-            config("knownPeersRef", &json!({ "name": "A b" })),
-            "spec.validatorConfig.knownPeersRef.name",
-            "ConfigMap",
-        ),
-        (
-            config(
-                "peerGroup",
-                &json!({ "name": "all", "namespaces": ["stellar-b", "A.b"] }),
-            ),
-            "spec.validatorConfig.peerGroup.namespaces[1]",
-            "namespace",
-        ),
-        (
-            config("knownPeersRef", &json!({ "key": "peers" })),
-            "spec.validatorConfig.knownPeersRef.key",
-            "KNOWN_PEERS",
-        ),
-        (
-            config("keySource", &json!("KMS")),
-            "spec.validatorConfig.kmsConfig.seedPath",
-            "absent",
-        ),
-        (
-            with_value(
-                config("keySource", &json!("KMS")),
-                "/spec/validatorConfig/kmsConfig",
-                &json!({ "seedPath": "seed" }),
-            ),
-            "spec.validatorConfig.kmsConfig.seedPath",
-            "starts with /",
-        ),
-        (
-            config("keySource", &json!("Vault")),
-            "spec.validatorConfig.keySource",
-            "Vault",
-        ),
-        (
-            spec("resources", json!({ "requests": { "cpu": "two" } })),
-            "spec.resources.requests.cpu",
-            "500m",
-        ),
-        (
-            spec(
-                "resources",
-                json!({ "requests": { "cpu": "2" }, "limits": { "cpu": "1500m" } }),
-            ),
-            "spec.resources.requests.cpu",
-            "no more than the limit",
-        ),
-        (
-            spec("storage", json!({ "size": "100GB" })),
-            "spec.storage.size",
-            "100Gi",
-        ),
-        (spec("storage", json!({ "size": "0" })), "spec.storage.size", "100Gi"),
-    ] {
-        refused(&object, field, &[word]);
+fn invalid_field_of_stellar_node_is_refused_with_the_fix() {
+    #[rustfmt::skip]
+    let cases = [
+        ("dot in name", validator("v.1"), "metadata.name", "52"),
+        ("name starts with a digit", validator("1v"), "metadata.name", "start with a letter"),
+        ("name ends with a hyphen", validator("v-"), "metadata.name", "end with a letter or digit"),
+        ("long name", validator(&"a".repeat(53)), "metadata.name", "53 characters"),
+        ("unknown node type", validator_spec("nodeType", json!("Core")), "spec.nodeType",
+            "Validator, Horizon or SorobanRpc"),
+        ("two replicas", validator_spec("replicas", json!(2)), "spec.replicas", "set replicas to 1"),
+        ("no replicas", validator_spec("replicas", json!(0)), "spec.replicas", "suspended: true"),
+        ("Horizon config on a validator", validator_spec("horizonConfig", json!({})), "spec.horizonConfig",
+            "remove it"),
+        ("no validator config", validator_spec("validatorConfig", Value::Null), "spec.validatorConfig", "needs it"),
+        ("validator config on Horizon", with_value(horizon(), "/spec/validatorConfig", &json!({})),
+            "spec.validatorConfig", "spec.horizonConfig"),
+        ("URL without scheme", with_value(horizon(), "/spec/horizonConfig/stellarCoreUrl", &json!("core:1")),
+            "spec.horizonConfig.stellarCoreUrl", "http://"),
+        ("empty Secret name", validator_config("seedSecretRef", json!("")), "spec.validatorConfig.seedSecretRef",
+            "Secret"),
+        ("invalid Secret name", validator_config("seedSecretRef", json!("My_Seed")),
+            "spec.validatorConfig.seedSecretRef", "lowercase letters"),
+        ("invalid Secret key", validator_config("seedSecretKey", json!("my/seed")),
+            "spec.validatorConfig.seedSecretKey", "letters"),
+        ("invalid sidecar resources", validator_config("helperResources", json!({ "limits": { "cpu": "two" } })),
+            "spec.validatorConfig.helperResources.limits.cpu", "500m"),
+        ("peer list named like the config", validator_config("knownPeersRef", json!({ "name": "v1-config" })),
+            "spec.validatorConfig.knownPeersRef.name", "stellar-peers"),
+        ("invalid peer list name", validator_config("knownPeersRef", json!({ "name": "A b" })),
+            "spec.validatorConfig.knownPeersRef.name", "ConfigMap"),
+        ("invalid namespace",
+            validator_config("peerGroup", json!({ "name": "all", "namespaces": ["stellar-b", "A.b"] })),
+            "spec.validatorConfig.peerGroup.namespaces[1]", "namespace"),
+        ("another peer list key", validator_config("knownPeersRef", json!({ "key": "peers" })),
+            "spec.validatorConfig.knownPeersRef.key", "KNOWN_PEERS"),
+        ("KMS without a path", validator_config("keySource", json!("KMS")), "spec.validatorConfig.kmsConfig.seedPath",
+            "absent"),
+        ("relative seed path", kms_validator("seed"), "spec.validatorConfig.kmsConfig.seedPath", "starts with /"),
+        ("unknown key source", validator_config("keySource", json!("Vault")), "spec.validatorConfig.keySource",
+            "Vault"),
+        ("invalid quantity", validator_spec("resources", json!({ "requests": { "cpu": "two" } })),
+            "spec.resources.requests.cpu", "500m"),
+        ("request above limit",
+            validator_spec("resources", json!({ "requests": { "cpu": "2" }, "limits": { "cpu": "1500m" } })),
+            "spec.resources.requests.cpu", "no more than the limit"),
+        ("unknown unit", validator_spec("storage", json!({ "size": "100GB" })), "spec.storage.size", "100Gi"),
+        ("size 0", validator_spec("storage", json!({ "size": "0" })), "spec.storage.size", "100Gi"),
+    ];
+    for (case, node, field, advice) in cases {
+        assert_refused(case, &node, field, &[advice]);
     }
 }
 
 #[test]
-fn all_problems_are_told_at_once() {
-    let mut object = config("peerPort", &json!(11626));
-    object["spec"]["replicas"] = json!(3);
-    object["spec"]["storage"] = json!({ "size": "much" });
-    object["spec"]["validatorConfig"]["seedSecretRef"] = Value::Null;
-    let verdict = validate(&object, None, &NoContext);
-    for field in [
+fn all_errors_are_reported_at_once() {
+    let mut node = invalid_validator();
+    node["spec"]["replicas"] = json!(3);
+    node["spec"]["storage"] = json!({ "size": "much" });
+    node["spec"]["validatorConfig"]["seedSecretRef"] = Value::Null;
+
+    let fields = error_fields(&validate_create(&node));
+
+    for expected in [
         "spec.validatorConfig.peerPort",
         "spec.replicas",
         "spec.storage.size",
         "spec.validatorConfig.seedSecretRef",
     ] {
-        assert!(fields(&verdict).contains(&field), "{field} in {verdict:?}");
+        assert!(fields.iter().any(|field| field == expected), "{expected} in {fields:?}");
     }
 }
 
 #[test]
-fn what_works_and_is_unwise_is_told() {
-    warned(&config("enableHistoryArchive", &json!(true)), "none is named");
-    warned(
-        &with_value(validator("v1"), "/spec/network", &json!("My Network ; 2026")),
-        "quorumSet: absent",
-    );
-    let keys = (1..=3).map(|i| stellar_strkey::ed25519::PublicKey([i; 32]).to_string());
-    let keys: Vec<String> = keys.map(|key| key.as_str().to_owned()).collect();
-    let three = config("quorumSet", &json!(format!("[QUORUM_SET]\nVALIDATORS={keys:?}\n")));
-    warned(
-        &with_value(three, "/spec/validatorConfig/coreConfig", &json!("UNSAFE_QUORUM=true")),
-        "tolerates no failure",
-    );
-    warned(
-        &with_value(
-            validator("v1"),
-            "/metadata/annotations",
-            &json!({ "stellar.org/peer-prot": "1" }),
-        ),
-        "did you mean stellar.org/peer-port?",
-    );
-    warned(&with_value(core(&json!([])), "/spec/replicas", &json!(2)), "one seed");
-    accepted(&with_value(
+fn risky_setting_is_accepted_with_a_warning() {
+    let keys = [1, 2, 3].map(|byte| {
+        stellar_strkey::ed25519::PublicKey([byte; 32])
+            .to_string()
+            .as_str()
+            .to_owned()
+    });
+    let three_validators = validator_config("quorumSet", json!(format!("[QUORUM_SET]\nVALIDATORS={keys:?}\n")));
+    let unsafe_quorum = with_config(three_validators, "coreConfig", "UNSAFE_QUORUM=true");
+    let misspelt = with_value(
         validator("v1"),
         "/metadata/annotations",
-        &json!({ "stellar.org/pause-restarts": "" }),
-    ));
+        &json!({ "stellar.org/peer-prot": "1" }),
+    );
+
+    #[rustfmt::skip]
+    let cases = [
+        ("privileged port", validator_config("peerPort", json!(1023)), "below 1024"),
+        ("privileged port in annotation", set_with_annotated_port("80"), "below 1024"),
+        ("archive flag without URLs", validator_config("enableHistoryArchive", json!(true)), "none is named"),
+        ("private network", validator_spec("network", json!("My Network ; 2026")), "quorumSet: absent"),
+        ("unsafe quorum", unsafe_quorum, "tolerates no failure"),
+        ("misspelt annotation", misspelt, "did you mean stellar.org/peer-port?"),
+        ("two replicas", with_spec(set_with_ports(&json!([])), "replicas", 2), "one seed"),
+    ];
+    for (case, object, expected) in cases {
+        let verdict = validate_create(&object);
+
+        assert!(verdict.passes(), "{case}: {verdict:?}");
+        assert!(
+            verdict.warnings.iter().any(|warning| warning.contains(expected)),
+            "{case}: {verdict:?}"
+        );
+    }
 }
 
 #[test]
-fn of_very_many_problems_so_many_are_kept_and_the_others_counted() {
+fn verdict_keeps_at_most_1000_errors_and_1000_warnings() {
     let mut verdict = Verdict::default();
+
     for _ in 0..1_500 {
         verdict.error(FieldError::invalid("spec", "x"));
         verdict.warn("x");
     }
+
     assert_eq!((verdict.errors.len(), verdict.warnings.len()), (1_000, 1_000));
     assert!(!verdict.passes());
 }

@@ -1,166 +1,164 @@
-//! The annotations for several pods and for protection.
+//! Tests the webhook's side of protection for a user-managed StatefulSet.
+//!
+//! The webhook places a *hold*: it sets the update strategy to `OnDelete` and saves the user's strategy, so that only
+//! the operator replaces pods.
 
 use super::fixtures::{
-    OF_PODS, OWN, admit, admit_create, admit_update, chart_stateful_set, merge_at, without_join_label,
+    POD_ANNOTATIONS, SET_ANNOTATIONS, admit, admit_create, admit_update, annotate, check_set, merge_at,
+    try_admit_update, update_warnings, user_set, with_changed_template, without_join_label, without_pvc,
 };
 use super::*;
 use crate::admission::context::NoContext;
 use crate::admission::validate::validate;
 use crate::kubernetes::join::RELEASED;
 
-fn rolling() -> Value {
+fn rolling_update() -> Value {
     json!({ "type": "RollingUpdate", "rollingUpdate": { "partition": 0 } })
 }
 
-/// Four running pods without the label, as the API server stores them.
-fn plain() -> Value {
+/// Returns a stored StatefulSet with four running pods and no join label.
+fn unjoined() -> Value {
     let stored = json!({
         "metadata": { "generation": 1 },
-        "spec": { "replicas": 4, "updateStrategy": rolling() },
+        "spec": { "replicas": 4, "updateStrategy": rolling_update() },
         "status": { "observedGeneration": 1, "replicas": 4, "updatedReplicas": 4 },
     });
-    merge_at(without_join_label(chart_stateful_set("a")), "", &stored)
+    merge_at(without_join_label(user_set()), "", &stored)
 }
 
-fn protected(place: &str) -> Value {
-    let labelled = merge_at(plain(), "/spec/template", &chart_stateful_set("a")["spec"]["template"]);
+/// Returns [`unjoined`] with the join label, and with the annotations for protection at `path`.
+fn protected_at(path: &str) -> Value {
+    let joined = merge_at(unjoined(), "/spec/template", &user_set()["spec"]["template"]);
     merge_at(
-        labelled,
-        place,
+        joined,
+        path,
         &json!({ labels::PROTECT: "true", labels::DISTINCT_SEEDS: "true" }),
     )
 }
 
+fn protected() -> Value {
+    protected_at(SET_ANNOTATIONS)
+}
+
 fn is_held(set: &Value) -> bool {
     set["spec"]["updateStrategy"] == json!({ "type": "OnDelete" })
-        && hold::read_hold(&set.into()).is_some_and(|held| held.strategy == rolling())
+        && hold::read_hold(&set.into()).is_some_and(|held| held.strategy == rolling_update())
+}
+
+/// Returns what the webhook stores when the operator asks to end the hold.
+fn request_release(stored: &Value) -> Value {
+    let request = annotate(stored.clone(), &json!({ labels::HELD: RELEASED }));
+    admit_update(&merge_at(request, "/spec/updateStrategy", &rolling_update()), stored)
 }
 
 #[test]
-fn only_the_operator_ends_a_hold_and_only_after_the_last_pod() {
-    for place in [OWN, OF_PODS] {
-        let stored = admit_update(&protected(place), &plain());
-        assert!(is_held(&stored) && check(&(&stored).into()).warnings.is_empty());
-        assert_eq!(admit_update(&stored, &plain()), stored, "a second call for one request");
-        let stored = merge_at(stored, OWN, &json!({ "stellar.org/member.3": "a record" }));
-        for again in [
-            protected(place),
-            merge_at(stored.clone(), "/spec/updateStrategy", &rolling()),
-        ] {
-            assert_eq!(admit_update(&again, &stored), stored);
+fn hold_ends_only_when_operator_releases_it_after_all_pods_are_updated() {
+    for path in [SET_ANNOTATIONS, POD_ANNOTATIONS] {
+        // Protection places the hold. The API server may call the webhook twice for one request.
+        let held = admit_update(&protected_at(path), &unjoined());
+        assert!(is_held(&held), "{path}");
+        assert!(check_set(&held).warnings.is_empty(), "{path}");
+        assert_eq!(admit_update(&held, &unjoined()), held, "{path}");
+
+        // Neither the user nor the operator can end the hold while protection is requested.
+        let held = annotate(held, &json!({ "stellar.org/member.3": "a record" }));
+        let strategy_reset = merge_at(held.clone(), "/spec/updateStrategy", &rolling_update());
+        assert_eq!(admit_update(&protected_at(path), &held), held, "{path}");
+        assert_eq!(admit_update(&strategy_reset, &held), held, "{path}");
+        assert!(is_held(&request_release(&held)), "{path}");
+
+        // Removing the label and the annotations restores the template, but keeps the hold.
+        let leaving = admit_update(&unjoined(), &held);
+        assert!(is_held(&leaving), "{path}");
+        assert_eq!(leaving["spec"]["template"], unjoined()["spec"]["template"], "{path}");
+        assert_eq!(admit_update(&unjoined(), &leaving), leaving, "{path}");
+
+        // The release takes effect only once every pod has that template.
+        for status in [json!({ "updatedReplicas": 3 }), json!({ "observedGeneration": 0 })] {
+            let unfinished = merge_at(leaving.clone(), "/status", &status);
+            assert!(is_held(&request_release(&unfinished)), "{path}: {status}");
         }
-        let leaving = admit_update(&plain(), &stored);
-        assert!(is_held(&leaving) && leaving["spec"]["template"] == plain()["spec"]["template"]);
-        assert_eq!(admit_update(&plain(), &leaving), leaving);
-        let release = |set: &Value| {
-            let sent = merge_at(set.clone(), OWN, &json!({ labels::HELD: RELEASED }));
-            admit_update(&merge_at(sent, "/spec/updateStrategy", &rolling()), set)
-        };
-        assert!(is_held(&release(&stored)), "it still asks for protection");
-        for early in [json!({ "updatedReplicas": 3 }), json!({ "observedGeneration": 0 })] {
-            assert!(
-                is_held(&release(&merge_at(leaving.clone(), "/status", &early))),
-                "{early}"
-            );
-        }
-        assert_eq!(release(&leaving), plain());
+        assert_eq!(request_release(&leaving), unjoined(), "{path}");
     }
 }
 
 #[test]
-fn protection_on_the_stateful_set_replaces_no_pod_and_ends_the_warning() {
-    let unprotected = admit_create(&chart_stateful_set("a"));
-    let stored = admit_update(
-        &merge_at(chart_stateful_set("a"), OWN, &json!({ labels::PROTECT: "true" })),
-        &unprotected,
+fn enabling_protection_keeps_template_and_ends_the_advice_to_protect() {
+    let unprotected = admit_create(&user_set());
+
+    let protected = admit_update(&annotate(user_set(), &json!({ labels::PROTECT: "true" })), &unprotected);
+
+    assert_eq!(protected["spec"]["template"], unprotected["spec"]["template"]);
+    let template_change_warnings = |old: &Value| update_warnings(&with_changed_template(old.clone()), old).concat();
+    assert!(template_change_warnings(&unprotected).contains(labels::PROTECT));
+    assert!(!template_change_warnings(&protected).contains(labels::PROTECT));
+}
+
+#[test]
+fn update_is_refused_when_it_would_lose_a_pod_or_its_ledger() {
+    let held = admit_create(&protected());
+    let mid_rollout = merge_at(held.clone(), "/status/updatedReplicas", &json!(1));
+    let adopted = merge_at(
+        mid_rollout.clone(),
+        "/metadata/labels",
+        &json!({ labels::MANAGED_BY: labels::OPERATOR }),
     );
-    assert_eq!(stored["spec"]["template"], unprotected["spec"]["template"]);
-    let warns = [unprotected, stored].map(|old| {
-        let new = merge_at(old.clone(), OF_PODS, &json!({ "a": "b" }));
-        let mutation = mutate(&(&new).into(), Some(&(&old).into()), &Sidecar::default()).unwrap();
-        mutation.warnings.concat().contains(labels::PROTECT)
-    });
-    assert_eq!(warns, [true, false]);
-}
+    let shared_seed = annotate(protected(), &json!({ labels::DISTINCT_SEEDS: null }));
 
-#[test]
-fn what_would_lose_a_pod_or_its_ledger_is_refused() {
-    let fleeting = |set| merge_at(set, "/spec/volumeClaimTemplates", &json!([]));
-    let stored = admit_create(&protected(OWN));
-    let outdated = merge_at(stored.clone(), "/status/updatedReplicas", &json!(1));
-    let built = json!({ labels::MANAGED_BY: labels::OPERATOR });
-    for (new, old, words) in [
-        (
-            merge_at(protected(OWN), OWN, &json!({ labels::DISTINCT_SEEDS: null })),
-            stored,
-            labels::DISTINCT_SEEDS,
-        ),
-        (
-            merge_at(protected(OWN), "/spec/replicas", &json!(33)),
-            plain(),
-            "at most 32",
-        ),
-        (fleeting(protected(OWN)), fleeting(plain()), labels::ACCEPT_DATA_LOSS),
-        (
-            fleeting(plain()),
-            admit_create(&fleeting(protected(OWN))),
-            labels::ACCEPT_DATA_LOSS,
-        ),
-        (
-            merge_at(outdated.clone(), "/metadata/labels", &built),
-            outdated,
-            "stellar-operator wait",
-        ),
-    ] {
-        let refusal = admit(&new, Some(&old), "").unwrap_err();
-        assert!(refusal.message.contains(words), "{words}: {refusal}");
+    #[rustfmt::skip]
+    let cases = [
+        ("pods may share a seed", held, shared_seed, labels::DISTINCT_SEEDS),
+        ("too many pods", unjoined(), merge_at(protected(), "/spec/replicas", &json!(33)), "at most 32"),
+        ("joining without a PVC", without_pvc(unjoined()), without_pvc(protected()), labels::ACCEPT_DATA_LOSS),
+        ("leaving without a PVC", admit_create(&without_pvc(protected())), without_pvc(unjoined()),
+            labels::ACCEPT_DATA_LOSS),
+        ("adoption during a rollout", mid_rollout, adopted, "stellar-operator wait"),
+    ];
+    for (case, old, new, message) in cases {
+        let error = try_admit_update(&new, &old).expect_err(case);
+
+        assert!(error.message.contains(message), "{case}: {error}");
     }
 }
 
 #[test]
-fn check_names_what_works_against_the_annotations() {
-    for (path, value, words) in [
+fn validation_reports_ordered_ready_policy_and_invalid_protect_value() {
+    for (path, value, message) in [
         ("/spec/podManagementPolicy", json!("OrderedReady"), "with Parallel"),
-        (OWN, json!({ labels::PROTECT: "yes" }), "unsupported value"),
+        (SET_ANNOTATIONS, json!({ labels::PROTECT: "yes" }), "unsupported value"),
     ] {
-        let verdict = check(&(&merge_at(protected(OWN), path, &value)).into());
-        assert!(format!("{verdict:?}").contains(words), "{words}: {verdict:?}");
+        let verdict = check_set(&merge_at(protected(), path, &value));
+
+        assert!(format!("{verdict:?}").contains(message), "{value}: {verdict:?}");
     }
 }
 
 #[test]
-fn only_a_stored_partition_passes_with_protection() {
-    let pinned = |set, partition: u8| merge_at(set, "/spec/updateStrategy/rollingUpdate/partition", &json!(partition));
-    let (held, stored) = (admit_create(&protected(OWN)), admit_create(&pinned(protected(OWN), 3)));
-    for (name, sent, old, expected) in [
-        ("a creation", pinned(protected(OF_PODS), 1), None, None),
-        (
-            "new protection",
-            pinned(protected(OWN), 3),
-            Some(&pinned(plain(), 3)),
-            None,
-        ),
-        ("a new partition", pinned(protected(OWN), 3), Some(&held), None),
-        (
-            "a patch of the partition alone",
-            pinned(held.clone(), 3),
-            Some(&held),
-            None,
-        ),
-        ("an unchanged apply", pinned(protected(OWN), 3), Some(&stored), Some(3)),
-        (
-            "an edit",
-            merge_at(stored.clone(), OF_PODS, &json!({ "a": "b" })),
-            Some(&stored),
-            Some(3),
-        ),
-        ("a lower partition", pinned(stored.clone(), 2), Some(&stored), Some(2)),
-        ("its removal", pinned(stored.clone(), 0), Some(&stored), Some(0)),
-        ("leaving", pinned(plain(), 3), Some(&held), Some(3)),
-    ] {
-        let new = admit(&sent, old, "").unwrap();
+fn protection_refuses_a_new_partition_but_tolerates_a_stored_partition() {
+    let with_partition =
+        |set, partition: u8| merge_at(set, "/spec/updateStrategy/rollingUpdate/partition", &json!(partition));
+    let held = admit_create(&protected());
+    let partitioned = admit_create(&with_partition(protected(), 3));
+
+    // The last column is the partition that the hold saves, or `None` if the request is refused.
+    #[rustfmt::skip]
+    let cases = [
+        ("a creation", with_partition(protected_at(POD_ANNOTATIONS), 1), None, None),
+        ("new protection", with_partition(protected(), 3), Some(&with_partition(unjoined(), 3)), None),
+        ("a new partition", with_partition(protected(), 3), Some(&held), None),
+        ("a patch of the partition alone", with_partition(held.clone(), 3), Some(&held), None),
+        ("an unchanged apply", with_partition(protected(), 3), Some(&partitioned), Some(3)),
+        ("an edit", with_changed_template(partitioned.clone()), Some(&partitioned), Some(3)),
+        ("a lower partition", with_partition(partitioned.clone(), 2), Some(&partitioned), Some(2)),
+        ("partition removed", with_partition(partitioned.clone(), 0), Some(&partitioned), Some(0)),
+        ("leaving", with_partition(unjoined(), 3), Some(&held), Some(3)),
+    ];
+    for (case, request, old, expected) in cases {
+        let new = admit(&request, old, "").expect(case);
+
         let verdict = validate(&(&new).into(), old.map(Json::from).as_ref(), &NoContext);
-        let kept = crate::kubernetes::join::partition(&hold::read_hold(&(&new).into()).unwrap().strategy);
-        assert_eq!(verdict.passes().then_some(kept), expected, "{name}: {verdict:?}");
+
+        let saved = crate::kubernetes::join::partition(&hold::read_hold(&(&new).into()).unwrap().strategy);
+        assert_eq!(verdict.passes().then_some(saved), expected, "{case}: {verdict:?}");
     }
 }

@@ -1,78 +1,94 @@
+//! Tests how the webhook admits a user-managed StatefulSet, which joins a peer list through the label
+//! `stellar.org/join`, and how it removes its additions when the label is removed.
+
 use proptest::prelude::*;
 
 use super::fixtures::{
-    LABELS, OF_PODS, OWN, POD, admit, admit_create, admit_update, chart_stateful_set, merge_at, mounted_at,
-    without_join_label,
+    POD_ANNOTATIONS, POD_LABELS, POD_SPEC, SET_ANNOTATIONS, admit_create, admit_update, annotate, check_set, merge_at,
+    mounted_at, try_admit_update, update_warnings, user_set, with_changed_template, without_join_label, without_pvc,
 };
 use super::*;
 
+/// Returns what the webhook recorded about the pod when it admitted the StatefulSet.
+fn record(stored: &Value) -> AdmissionRecord {
+    read_record(&stored.into()).unwrap()
+}
+
 #[test]
-fn stellar_core_and_its_ports_are_found_unless_annotations_name_them() {
-    let ports = format!("{POD}/containers/0/ports");
-    let named =
+fn core_container_and_ports_are_detected_unless_annotations_name_them() {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    struct Detected<'a> {
+        container: &'a str,
+        peer_port: u16,
+        command_port: u16,
+        added_port: bool,
+        has_pvc: bool,
+    }
+    let usual = Detected {
+        container: "core",
+        peer_port: 11625,
+        command_port: 11626,
+        added_port: false,
+        has_pvc: true,
+    };
+    let exporter = Detected {
+        container: "exporter",
+        peer_port: 7000,
+        command_port: 7001,
+        added_port: true,
+        has_pvc: false,
+    };
+    let ports = format!("{POD_SPEC}/containers/0/ports");
+    let named_ports = json!([{ "name": "core", "containerPort": 80 }, { "name": "core-peer", "containerPort": 11626 }]);
+    let annotations =
         json!({ labels::CORE_CONTAINER_NAME: "exporter", labels::PEER_PORT: "7000", labels::COMMAND_PORT: "7001" });
-    for (path, value, expected) in [
-        ("/spec", json!({}), ("core", 11625, 11626, false, true)),
-        (&ports, json!([]), ("core", 11625, 11626, true, true)),
-        (
-            &ports,
-            json!([{ "name": "core", "containerPort": 80 }, { "name": "core-peer", "containerPort": 11626 }]),
-            ("core", 11626, 80, false, true),
-        ),
-        (OWN, named.clone(), ("exporter", 7000, 7001, true, false)),
-        (OF_PODS, named, ("exporter", 7000, 7001, true, false)),
-    ] {
-        let stored = admit_create(&merge_at(chart_stateful_set("a"), path, &value));
-        let found = read_record(&(&stored).into()).unwrap();
-        assert_eq!(
-            (
-                &*found.container,
-                found.peer_port,
-                found.command_port,
-                found.added_port,
-                found.has_claim
-            ),
-            expected
-        );
-        let sidecar = template::find_sidecar(&stored).unwrap();
-        assert_eq!(sidecar["args"][2], format!("http://127.0.0.1:{}/info", expected.2));
-        assert!(!sidecar.to_string().contains("Probe") && sidecar["restartPolicy"].is_null());
-        assert!(check(&(&stored).into()).passes());
+
+    #[rustfmt::skip]
+    let cases = [
+        ("SDF's chart", "/spec", json!({}), usual),
+        ("no ports", &ports, json!([]), Detected { added_port: true, ..usual }),
+        ("named ports", &ports, named_ports, Detected { peer_port: 11626, command_port: 80, ..usual }),
+        ("annotated StatefulSet", SET_ANNOTATIONS, annotations.clone(), exporter),
+        ("annotated template", POD_ANNOTATIONS, annotations, exporter),
+    ];
+    for (case, path, value, expected) in cases {
+        let stored = admit_create(&merge_at(user_set(), path, &value));
+
+        let record = record(&stored);
+        let detected = Detected {
+            container: &record.container,
+            peer_port: record.peer_port,
+            command_port: record.command_port,
+            added_port: record.added_port,
+            has_pvc: record.has_claim,
+        };
+        assert_eq!(detected, expected, "{case}");
+        assert!(check_set(&stored).passes(), "{case}");
+
+        let sidecar = template::find_sidecar(&stored).expect(case);
+        let info_url = format!("http://127.0.0.1:{}/info", expected.command_port);
+        assert_eq!(sidecar["args"][2], info_url, "{case}");
+        assert!(!sidecar.to_string().contains("Probe"), "{case}: {sidecar}");
+        assert!(sidecar["restartPolicy"].is_null(), "{case}: {sidecar}");
     }
 }
 
 #[test]
 fn validation_warns_when_annotation_contradicts_named_port() {
     let ports = json!([{ "name": "peer", "containerPort": 31625 }, { "name": "command", "containerPort": 31626 }]);
-    let set = merge_at(chart_stateful_set("a"), &format!("{POD}/containers/0/ports"), &ports);
+    let set = merge_at(user_set(), &format!("{POD_SPEC}/containers/0/ports"), &ports);
 
-    for (case, place, annotation, value, expected) in [
-        (
-            "peer port",
-            OWN,
-            labels::PEER_PORT,
-            "11625",
-            Some("port 31625 differs from port 11625"),
-        ),
-        (
-            "on the template",
-            OF_PODS,
-            labels::PEER_PORT,
-            "11625",
-            Some("port 31625 differs from port 11625"),
-        ),
-        (
-            "command port",
-            OWN,
-            labels::COMMAND_PORT,
-            "11626",
-            Some("port 31626 differs from port 11626"),
-        ),
-        ("same port", OWN, labels::PEER_PORT, "31625", None),
-    ] {
-        let stored = admit_create(&merge_at(set.clone(), place, &json!({ annotation: value })));
+    #[rustfmt::skip]
+    let cases = [
+        ("peer port", SET_ANNOTATIONS, labels::PEER_PORT, "11625", Some("port 31625 differs from port 11625")),
+        ("on the template", POD_ANNOTATIONS, labels::PEER_PORT, "11625", Some("port 31625 differs from port 11625")),
+        ("command port", SET_ANNOTATIONS, labels::COMMAND_PORT, "11626", Some("port 31626 differs from port 11626")),
+        ("same port", SET_ANNOTATIONS, labels::PEER_PORT, "31625", None),
+    ];
+    for (case, path, annotation, value, expected) in cases {
+        let stored = admit_create(&merge_at(set.clone(), path, &json!({ annotation: value })));
 
-        let verdict = check(&(&stored).into());
+        let verdict = check_set(&stored);
 
         assert!(verdict.passes(), "{case}: {verdict:?}");
         let warning = verdict.warnings.iter().find(|warning| warning.contains(annotation));
@@ -84,139 +100,115 @@ fn validation_warns_when_annotation_contradicts_named_port() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_at_its_field() {
-    let exporter = format!("{POD}/containers/1");
-    for (path, value, expected) in [
-        ("/spec/replicas", json!(2), "spec.replicas: 2 pods"),
-        (
-            "/spec/ordinals/start",
-            json!(3),
-            "spec.ordinals.start: the operator needs the pods to be numbered from 0",
-        ),
-        (
-            LABELS,
-            json!({ labels::JOIN: "My_List" }),
-            "labels[stellar.org/join]: \"My_List\" is not a valid name",
-        ),
-        (
-            LABELS,
-            json!({ labels::JOIN: "" }),
-            "labels[stellar.org/join]: \"\" is not a valid name",
-        ),
-        (
-            "/metadata/labels",
-            json!({ labels::JOIN: "other" }),
-            "remove one of the two",
-        ),
-        (
-            OF_PODS,
-            json!({ labels::PEER_PORT: "70000" }),
-            "[stellar.org/peer-port]: \"70000\" is not a port",
-        ),
-        (
-            OF_PODS,
-            json!({ labels::PEER_PORT: "11626" }),
-            "stellar-core's HTTP port",
-        ),
-        (OWN, json!({ labels::PEER_PORT: "9473" }), "container \"exporter\""),
-        (
-            OWN,
-            json!({ labels::COMMAND_PORT: "11628" }),
-            "[stellar.org/command-port]: 11628 is already",
-        ),
-        (
-            OWN,
-            json!({ labels::CORE_CONTAINER_NAME: "none" }),
-            "no container \"none\"",
-        ),
-        (
-            &exporter,
-            json!({ "ports": [{ "containerPort": 11628 }] }),
-            "container \"exporter\" declares it",
-        ),
-        (&exporter, json!({ "name": "health" }), "containers[1].name"),
-        (
-            &exporter,
-            json!({ "args": vec![""; MAX_COPIED_VALUES] }),
-            "more than 5000 values",
-        ),
-        (
-            POD,
-            json!({ "containers": [{ "name": "a" }, { "name": "b" }] }),
-            "cannot tell which container",
-        ),
-    ] {
-        let errors = check(&(&merge_at(chart_stateful_set("a"), path, &value)).into()).errors;
-        assert!(
-            errors.len() == 1 && errors[0].to_string().contains(expected),
-            "{expected}: {errors:?}"
-        );
+fn unsupported_stateful_set_is_refused_with_exactly_one_error() {
+    let exporter = format!("{POD_SPEC}/containers/1");
+    #[rustfmt::skip]
+    let cases = [
+        ("two replicas", "/spec/replicas", json!(2), "spec.replicas: 2 pods"),
+        ("ordinals start at 3", "/spec/ordinals/start", json!(3),
+            "spec.ordinals.start: the operator needs the pods to be numbered from 0"),
+        ("invalid list name", POD_LABELS, json!({ labels::JOIN: "My_List" }),
+            "labels[stellar.org/join]: \"My_List\" is not a valid name"),
+        ("empty list name", POD_LABELS, json!({ labels::JOIN: "" }),
+            "labels[stellar.org/join]: \"\" is not a valid name"),
+        ("two different lists", "/metadata/labels", json!({ labels::JOIN: "other" }), "remove one of the two"),
+        ("port out of range", POD_ANNOTATIONS, json!({ labels::PEER_PORT: "70000" }),
+            "[stellar.org/peer-port]: \"70000\" is not a port"),
+        ("HTTP port as peer port", POD_ANNOTATIONS, json!({ labels::PEER_PORT: "11626" }), "stellar-core's HTTP port"),
+        ("exporter's port as peer port", SET_ANNOTATIONS, json!({ labels::PEER_PORT: "9473" }),
+            "container \"exporter\""),
+        ("sidecar's port as command port", SET_ANNOTATIONS, json!({ labels::COMMAND_PORT: "11628" }),
+            "[stellar.org/command-port]: 11628 is already"),
+        ("unknown container", SET_ANNOTATIONS, json!({ labels::CORE_CONTAINER_NAME: "none" }), "no container \"none\""),
+        ("exporter has the sidecar's port", &exporter, json!({ "ports": [{ "containerPort": 11628 }] }),
+            "container \"exporter\" declares it"),
+        ("exporter has the sidecar's name", &exporter, json!({ "name": "health" }), "containers[1].name"),
+        ("huge template", &exporter, json!({ "args": vec![""; MAX_COPIED_VALUES] }), "more than 5000 values"),
+        ("no core container", POD_SPEC, json!({ "containers": [{ "name": "a" }, { "name": "b" }] }),
+            "cannot tell which container"),
+    ];
+    for (case, path, value, message) in cases {
+        let errors = check_set(&merge_at(user_set(), path, &value)).errors;
+
+        assert_eq!(errors.len(), 1, "{case}: {errors:?}");
+        assert!(errors[0].to_string().contains(message), "{case}: {errors:?}");
     }
 }
 
 #[test]
-fn admission_replaces_no_pod_that_would_lose_its_ledger() {
-    let fleeting = merge_at(chart_stateful_set("a"), "/spec/volumeClaimTemplates", &json!([]));
-    let plain = without_join_label(fleeting.clone());
-    let claimed = json!([{ "name": "ledger", "persistentVolumeClaim": { "claimName": "mine" } }]);
-    let volumes = format!("{POD}/volumes");
-    for (path, value, is_allowed) in [
-        ("/spec", json!({}), false),
-        (OWN, json!({ labels::ACCEPT_DATA_LOSS: "no" }), false),
-        (OF_PODS, json!({ labels::ACCEPT_DATA_LOSS: "true" }), true),
-        ("/spec/replicas", json!(0), true),
-        ("/spec/updateStrategy/type", json!("OnDelete"), true),
-        (&volumes, claimed.clone(), true),
-    ] {
-        let [new, old] = [&fleeting, &plain].map(|set| merge_at(set.clone(), path, &value));
-        assert_eq!(admit(&new, Some(&old), "").is_ok(), is_allowed, "{path} {value}");
-    }
-    assert!(
-        admit(&merge_at(fleeting, &volumes, &claimed), Some(&plain), "").is_err(),
-        "a new claim saves nothing"
-    );
-    let joined = admit_create(&merge_at(plain, "/metadata/labels", &json!({ labels::JOIN: "list" })));
-    assert!(admit(&without_join_label(joined.clone()), Some(&joined), "").is_err());
-}
+fn joining_or_leaving_is_refused_when_pod_replacement_would_lose_ledger() {
+    let joining = without_pvc(user_set());
+    let unjoined = without_join_label(joining.clone());
+    let volumes = format!("{POD_SPEC}/volumes");
+    let pvc_volumes = json!([{ "name": "ledger", "persistentVolumeClaim": { "claimName": "mine" } }]);
 
-#[test]
-fn leaving_loses_no_ledger_unasked_wherever_the_label_stood() {
-    let stored = admit_create(&merge_at(
-        chart_stateful_set("a"),
-        "/spec/volumeClaimTemplates",
-        &json!([]),
+    #[rustfmt::skip]
+    let cases = [
+        ("no PVC", "/spec", json!({}), false),
+        ("loss not accepted", SET_ANNOTATIONS, json!({ labels::ACCEPT_DATA_LOSS: "no" }), false),
+        ("loss accepted", POD_ANNOTATIONS, json!({ labels::ACCEPT_DATA_LOSS: "true" }), true),
+        ("no pod", "/spec/replicas", json!(0), true),
+        ("pod is not replaced", "/spec/updateStrategy/type", json!("OnDelete"), true),
+        ("standalone PVC", &volumes, pvc_volumes.clone(), true),
+    ];
+    for (case, path, value, is_allowed) in cases {
+        let [new, old] = [&joining, &unjoined].map(|set| merge_at(set.clone(), path, &value));
+
+        assert_eq!(try_admit_update(&new, &old).is_ok(), is_allowed, "{case}");
+    }
+
+    // A PVC that the same request adds does not contain the running pod's ledger.
+    assert!(try_admit_update(&merge_at(joining, &volumes, &pvc_volumes), &unjoined).is_err());
+
+    // Leaving also replaces the pod, even if the label was on the StatefulSet itself.
+    let joined = admit_create(&merge_at(
+        unjoined,
+        "/metadata/labels",
+        &json!({ labels::JOIN: "list" }),
     ));
-    let refusal = admit(&without_join_label(stored.clone()), Some(&stored), "").unwrap_err();
-    assert!(refusal.message.contains("accept-data-loss"), "{refusal}");
-    let refusal = admit(
-        &chart_stateful_set("a"),
-        Some(&without_join_label(strip_additions(
-            &stored,
-            read_record(&(&stored).into()).as_ref(),
-        ))),
-        "",
-    )
-    .unwrap_err();
-    assert!(refusal.message.contains("create it again"), "{refusal}");
+    assert!(try_admit_update(&without_join_label(joined.clone()), &joined).is_err());
 }
 
 #[test]
-fn a_request_can_withdraw_the_acceptance_of_a_loss() {
-    let fleeting = merge_at(chart_stateful_set("a"), "/spec/volumeClaimTemplates", &json!([]));
-    let stored = admit_create(&merge_at(fleeting, OWN, &json!({ labels::ACCEPT_DATA_LOSS: "true" })));
+fn leaving_without_a_pvc_gets_advice_to_accept_data_loss() {
+    let stored = admit_create(&without_pvc(user_set()));
+
+    let error = try_admit_update(&without_join_label(stored.clone()), &stored).unwrap_err();
+
+    assert!(error.message.contains("accept-data-loss"), "{error}");
+}
+
+#[test]
+fn joining_while_adding_a_claim_template_gets_advice_to_recreate() {
+    let joined = admit_create(&without_pvc(user_set()));
+    let unjoined = without_join_label(strip_additions(&joined, Some(&record(&joined))));
+
+    let error = try_admit_update(&user_set(), &unjoined).unwrap_err();
+
+    assert!(error.message.contains("create it again"), "{error}");
+}
+
+#[test]
+fn stored_accept_data_loss_applies_unless_request_sets_it_to_false() {
+    let stored = admit_create(&annotate(
+        without_pvc(user_set()),
+        &json!({ labels::ACCEPT_DATA_LOSS: "true" }),
+    ));
+
     for (value, is_allowed) in [(None, true), (Some("false"), false)] {
-        let sent = merge_at(
+        let leaving = annotate(
             without_join_label(stored.clone()),
-            OWN,
             &json!({ labels::ACCEPT_DATA_LOSS: value }),
         );
-        assert_eq!(admit(&sent, Some(&stored), "").is_ok(), is_allowed, "{value:?}");
+
+        assert_eq!(try_admit_update(&leaving, &stored).is_ok(), is_allowed, "{value:?}");
     }
 }
 
 #[test]
-fn only_the_volume_of_the_ledger_counts_as_its_claim() {
-    for (claimed, fleeting, named, expected) in [
+fn ledger_counts_as_persistent_only_when_paths_or_annotation_indicate_the_pvc() {
+    // The pod mounts the PVC `ledger` and the emptyDir `other`. An annotation may name the ledger's volume.
+    for (pvc_path, empty_dir_path, annotation, is_persistent) in [
         ("/var/lib/stellar", "/rendered", None, true),
         ("/mnt/disk1/stellar-core/", "/tmp", None, true),
         ("/mnt/one", "/tmp", None, false),
@@ -236,217 +228,228 @@ fn only_the_volume_of_the_ledger_counts_as_its_claim() {
         ("/mnt/one", "/mnt/two", Some("ledger"), true),
         ("/data", "/mnt/two", Some("other"), false),
     ] {
-        let mounts = json!([{ "name": "ledger", "mountPath": claimed }, { "name": "other", "mountPath": fleeting }]);
+        let mounts =
+            json!([{ "name": "ledger", "mountPath": pvc_path }, { "name": "other", "mountPath": empty_dir_path }]);
+        let set = merge_at(user_set(), &format!("{POD_SPEC}/containers/0/volumeMounts"), &mounts);
         let set = merge_at(
-            chart_stateful_set("a"),
-            &format!("{POD}/containers/0/volumeMounts"),
-            &mounts,
+            set,
+            POD_SPEC,
+            &json!({ "volumes": [{ "name": "other", "emptyDir": {} }] }),
         );
-        let set = merge_at(set, POD, &json!({ "volumes": [{ "name": "other", "emptyDir": {} }] }));
-        let stored = admit_create(&merge_at(set, OWN, &json!({ "stellar.org/ledger-volume": named })));
-        assert_eq!(
-            read_record(&(&stored).into()).unwrap().has_claim,
-            expected,
-            "{claimed} {fleeting}"
-        );
+
+        let stored = admit_create(&annotate(set, &json!({ "stellar.org/ledger-volume": annotation })));
+
+        let case = format!("PVC at {pvc_path}, emptyDir at {empty_dir_path}, annotation {annotation:?}");
+        assert_eq!(record(&stored).has_claim, is_persistent, "{case}");
     }
 }
 
 #[test]
-fn a_new_verdict_on_the_ledgers_volume_replaces_no_pod() {
-    let named = json!({ labels::LEDGER_VOLUME: "ledger" });
+fn change_in_detected_ledger_volume_does_not_change_the_spec() {
+    let name_volume = |set: &Value| annotate(set.clone(), &json!({ labels::LEDGER_VOLUME: "ledger" }));
+
     for protect in ["true", "false"] {
-        let written = merge_at(
-            mounted_at(chart_stateful_set("a"), "/mnt/one"),
-            OWN,
-            &json!({ labels::PROTECT: protect }),
-        );
-        // An earlier release took any only PVC for that of the ledger.
-        let trusted = merge_at(
-            admit_create(&merge_at(written.clone(), OWN, &named)),
-            OWN,
+        let manifest = annotate(mounted_at(user_set(), "/mnt/one"), &json!({ labels::PROTECT: protect }));
+        // An earlier release assumed that a sole PVC contains the ledger, whatever its path.
+        let from_earlier_release = annotate(
+            admit_create(&name_volume(&manifest)),
             &json!({ labels::LEDGER_VOLUME: null }),
         );
-        for stored in [trusted, admit_create(&written)] {
-            for sent in [written.clone(), stored.clone(), merge_at(stored.clone(), OWN, &named)] {
-                let new = admit_update(&sent, &stored);
-                assert_eq!(new["spec"], stored["spec"]);
-                assert!(check(&(&new).into()).passes());
+
+        for (release, stored) in [("earlier", from_earlier_release), ("current", admit_create(&manifest))] {
+            for (update, request) in [
+                ("replace", manifest.clone()),
+                ("no change", stored.clone()),
+                ("volume named", name_volume(&stored)),
+            ] {
+                let new = admit_update(&request, &stored);
+
+                let case = format!("protect={protect}, {release} release, {update}");
+                assert_eq!(new["spec"], stored["spec"], "{case}");
+                assert!(check_set(&new).passes(), "{case}");
             }
         }
     }
 }
 
 #[test]
-fn the_sidecar_gets_the_resources_and_the_pull_secret_of_the_annotations() {
-    let wishes = json!({
+fn sidecar_gets_resources_and_pull_secret_from_annotations() {
+    let annotations = json!({
         "stellar.org/sidecar-resources": "memory=128Mi, cpu=100m", "stellar.org/sidecar-pull-secret": "mirror",
     });
-    for own in [json!(null), json!([{ "name": "mirror" }])] {
-        let written = merge_at(
-            merge_at(chart_stateful_set("a"), OF_PODS, &wishes),
-            POD,
-            &json!({ "imagePullSecrets": own }),
+    let annotated = merge_at(user_set(), POD_ANNOTATIONS, &annotations);
+    let amounts = json!({ "cpu": "100m", "memory": "128Mi" });
+    let mirror = json!([{ "name": "mirror" }]);
+
+    for (case, user_secrets) in [("no pull secret", &Value::Null), ("same pull secret", &mirror)] {
+        let manifest = merge_at(
+            annotated.clone(),
+            POD_SPEC,
+            &json!({ "imagePullSecrets": user_secrets }),
         );
-        let (stored, amount) = (admit_create(&written), json!({ "cpu": "100m", "memory": "128Mi" }));
+
+        let stored = admit_create(&manifest);
+
         let resources = &template::find_sidecar(&stored).unwrap()["resources"];
-        assert_eq!(*resources, json!({ "requests": amount, "limits": amount }));
-        assert_eq!(
-            stored.pointer(POD).unwrap()["imagePullSecrets"],
-            json!([{ "name": "mirror" }])
-        );
-        assert_eq!(
-            admit_update(&without_join_label(stored.clone()), &stored),
-            without_join_label(written)
-        );
-    }
-    for bad in ["100m", "cpu=much", "memory=128", "memory=16Mi", "cpu=0", "disk=1Gi"] {
-        let set = merge_at(
-            chart_stateful_set("a"),
-            OWN,
-            &json!({ "stellar.org/sidecar-resources": bad }),
-        );
-        assert!(!check(&(&set).into()).passes(), "{bad}");
+        assert_eq!(*resources, json!({ "requests": amounts, "limits": amounts }), "{case}");
+        assert_eq!(stored.pointer(POD_SPEC).unwrap()["imagePullSecrets"], mirror, "{case}");
+
+        // Leaving removes the pull secret only if the webhook added it.
+        let after_leaving = admit_update(&without_join_label(stored.clone()), &stored);
+        assert_eq!(after_leaving, without_join_label(manifest), "{case}");
     }
 }
 
 #[test]
-fn a_change_that_does_not_do_what_it_seems_to_gets_a_warning() {
-    let stored = admit_create(&chart_stateful_set("a"));
-    let sidecar = format!("{POD}/containers/2/resources/limits/cpu");
-    for (path, value, words) in [
-        (
-            OF_PODS,
-            json!({ labels::PAUSE_RESTARTS: "true" }),
-            "on the StatefulSet itself",
-        ),
-        (OF_PODS, json!({ "a": "b" }), "replaces the pod at once"),
-        (OF_PODS, json!({ labels::PEER_PORT: "700" }), "below 1024"),
-        (&sidecar, json!("1"), "stellar.org/sidecar-resources"),
-        (LABELS, json!({ labels::JOIN: "true" }), "names a list"),
-    ] {
+fn invalid_sidecar_resources_annotation_is_refused() {
+    for value in ["100m", "cpu=much", "memory=128", "memory=16Mi", "cpu=0", "disk=1Gi"] {
+        let set = annotate(user_set(), &json!({ "stellar.org/sidecar-resources": value }));
+
+        assert!(!check_set(&set).passes(), "{value}");
+    }
+}
+
+#[test]
+fn update_with_a_surprising_effect_gets_a_warning() {
+    let stored = admit_create(&user_set());
+    let sidecar = format!("{POD_SPEC}/containers/2/resources/limits/cpu");
+
+    #[rustfmt::skip]
+    let cases = [
+        ("pause on the template", POD_ANNOTATIONS, json!({ labels::PAUSE_RESTARTS: "true" }),
+            "on the StatefulSet itself"),
+        ("template change", POD_ANNOTATIONS, json!({ "a": "b" }), "replaces the pod at once"),
+        ("privileged port", POD_ANNOTATIONS, json!({ labels::PEER_PORT: "700" }), "below 1024"),
+        ("edited sidecar", &sidecar, json!("1"), "stellar.org/sidecar-resources"),
+        ("label used as a switch", POD_LABELS, json!({ labels::JOIN: "true" }), "names a list"),
+    ];
+    for (case, path, value, expected) in cases {
         let set = merge_at(stored.clone(), path, &value);
-        let mutation = mutate(&(&set).into(), Some(&(&stored).into()), &Sidecar::default()).unwrap();
-        let warnings = [mutation.warnings, check(&(&set).into()).warnings].concat();
-        assert!(warnings.concat().contains(words), "{words}: {warnings:?}");
+
+        let warnings = [update_warnings(&set, &stored), check_set(&set).warnings].concat();
+
+        assert!(warnings.concat().contains(expected), "{case}: {warnings:?}");
     }
 }
 
 #[test]
-fn a_value_that_means_off_joins_no_list() {
+fn join_label_value_that_means_off_is_refused() {
     for value in ["false", "no", "off", "0", "none", "disabled"] {
-        let errors =
-            check(&(&merge_at(chart_stateful_set("a"), LABELS, &json!({ labels::JOIN: value }))).into()).errors;
+        let errors = check_set(&merge_at(user_set(), POD_LABELS, &json!({ labels::JOIN: value }))).errors;
+
         assert!(
-            errors.iter().any(|one| one.message.contains("remove the label")),
-            "{value}"
+            errors.iter().any(|error| error.message.contains("remove the label")),
+            "{value}: {errors:?}"
         );
     }
 }
 
 #[test]
-fn admission_locks_out_no_pod_that_was_stored_without_it() {
+fn template_change_is_refused_when_unsupported_pods_were_stored_without_webhook() {
     for path in ["/spec/replicas", "/spec/ordinals/start"] {
-        let stored = merge_at(chart_stateful_set("a"), path, &json!(3));
-        let restarted = merge_at(stored.clone(), OF_PODS, &json!({ "a": "b" }));
-        assert!(admit(&restarted, Some(&stored), "").is_err(), "{path}");
+        let stored = merge_at(user_set(), path, &json!(3));
+
+        let result = try_admit_update(&with_changed_template(stored.clone()), &stored);
+
+        assert!(result.is_err(), "{path}");
     }
 }
 
 #[test]
-fn only_a_changed_template_gets_a_sidecar_or_a_newer_one() {
-    let image = |set: &Value| template::find_sidecar(set).map(|sidecar| sidecar["image"].clone());
-    for stored in [chart_stateful_set("a"), admit_create(&chart_stateful_set("a"))] {
-        let [annotated, restarted] =
-            [OWN, OF_PODS].map(|path| admit_update(&merge_at(stored.clone(), path, &json!({ "a": "b" })), &stored));
-        assert_eq!(
-            (image(&annotated), image(&restarted)),
-            (image(&stored), Some(json!("next")))
-        );
+fn sidecar_is_added_or_upgraded_only_when_template_changes() {
+    let sidecar_image = |set: &Value| template::find_sidecar(set).map(|sidecar| sidecar["image"].clone());
+
+    for (case, stored) in [("no sidecar", user_set()), ("old sidecar", admit_create(&user_set()))] {
+        let new_metadata = admit_update(&annotate(stored.clone(), &json!({ "a": "b" })), &stored);
+        let new_template = admit_update(&with_changed_template(stored.clone()), &stored);
+
+        assert_eq!(sidecar_image(&new_metadata), sidecar_image(&stored), "{case}");
+        assert_eq!(sidecar_image(&new_template), Some(json!("next")), "{case}");
     }
 }
 
 #[test]
-fn only_an_annotation_corrects_the_port_that_an_earlier_release_chose() {
-    let mistaken = admit_create(&merge_at(
-        chart_stateful_set("a"),
-        OWN,
-        &json!({ labels::COMMAND_PORT: "8000" }),
-    ));
-    let stored = merge_at(mistaken, OWN, &json!({ labels::COMMAND_PORT: null }));
-    for (name, port) in [("other", 8000), (labels::COMMAND_PORT, 11626)] {
-        let new = admit_update(&merge_at(stored.clone(), OWN, &json!({ name: "11626" })), &stored);
-        assert_eq!(read_record(&(&new).into()).unwrap().command_port, port);
+fn recorded_command_port_changes_only_when_its_annotation_is_set() {
+    // An earlier release detected the wrong port, so the record has 8000 although no annotation says so.
+    let with_wrong_port = admit_create(&annotate(user_set(), &json!({ labels::COMMAND_PORT: "8000" })));
+    let stored = annotate(with_wrong_port, &json!({ labels::COMMAND_PORT: null }));
+
+    for (annotation, expected_port) in [("other", 8000), (labels::COMMAND_PORT, 11626)] {
+        let new = admit_update(&annotate(stored.clone(), &json!({ annotation: "11626" })), &stored);
+
+        assert_eq!(record(&new).command_port, expected_port, "{annotation}");
     }
 }
 
 #[test]
-fn a_replace_keeps_the_annotations_of_the_operator() {
-    let restarted = merge_at(
-        admit_create(&chart_stateful_set("a")),
-        OF_PODS,
-        &json!({ labels::RESTART: "1", labels::RESTARTS: "2" }),
-    );
-    let stored = merge_at(restarted, OWN, &json!({ labels::MEMBER: "3", labels::STANDING: "4" }));
-    assert_eq!(admit_update(&chart_stateful_set("a"), &stored), stored);
-    assert_eq!(
-        admit_update(&without_join_label(stored.clone()), &stored),
-        without_join_label(chart_stateful_set("a"))
-    );
+fn operator_annotations_survive_a_replace_and_are_removed_on_leaving() {
+    let restart_annotations = json!({ labels::RESTART: "1", labels::RESTARTS: "2" });
+    let restarted = merge_at(admit_create(&user_set()), POD_ANNOTATIONS, &restart_annotations);
+    let stored = annotate(restarted, &json!({ labels::MEMBER: "3", labels::STANDING: "4" }));
+
+    let after_replace = admit_update(&user_set(), &stored);
+    let after_leaving = admit_update(&without_join_label(stored.clone()), &stored);
+
+    assert_eq!(after_replace, stored);
+    assert_eq!(after_leaving, without_join_label(user_set()));
 }
 
 #[test]
-fn the_label_means_nothing_on_a_stateful_set_of_the_operator() {
-    let built = |set| {
+fn join_label_is_ignored_on_operator_managed_stateful_set() {
+    let operator_managed = |set| {
         merge_at(
             set,
             "/metadata/labels",
             &json!({ labels::MANAGED_BY: labels::OPERATOR }),
         )
     };
-    assert!(!applies_to(&(&built(chart_stateful_set("a"))).into(), None));
-    let stored = admit_create(&chart_stateful_set("a"));
-    assert_eq!(
-        admit_update(&built(stored.clone()), &stored)["spec"],
-        stored["spec"],
-        "a handover restarts nothing"
-    );
+    assert!(!applies_to(&(&operator_managed(user_set())).into(), None));
+
+    // When a StellarNode adopts a joined StatefulSet, the pod must not restart.
+    let stored = admit_create(&user_set());
+    let adopted = admit_update(&operator_managed(stored.clone()), &stored);
+    assert_eq!(adopted["spec"], stored["spec"]);
 }
 
 proptest! {
     #[test]
-    fn admission_repeats_nothing_and_can_be_undone(choices: [bool; 6]) {
-        let core = format!("{POD}/containers/0");
+    fn admission_is_idempotent_and_leaving_restores_the_manifest(choices: [bool; 6]) {
+        let core = format!("{POD_SPEC}/containers/0");
         let changes = [
             (&*core, json!({ "ports": null })),
             (&core, json!({ "env": [{ "name": "A", "value": "b" }] })),
             (&core, json!({ "env": [crate::admission::additions::known_peers_env("stellar-peers")] })),
-            (POD, json!({ "volumes": null })),
-            (OF_PODS, json!({ labels::PEER_PORT: "7000" })),
+            (POD_SPEC, json!({ "volumes": null })),
+            (POD_ANNOTATIONS, json!({ labels::PEER_PORT: "7000" })),
             ("/metadata/labels", json!({ labels::JOIN: "stellar-peers" })),
         ];
         let chosen = changes.iter().zip(choices).filter(|(_, is_chosen)| *is_chosen);
-        let written = chosen.fold(chart_stateful_set("a"), |set, ((path, value), _)| merge_at(set, path, value));
-        let stored = admit_create(&written);
+        let manifest = chosen.fold(user_set(), |set, ((path, value), _)| merge_at(set, path, value));
+
+        let stored = admit_create(&manifest);
+
         prop_assert!(template::find_sidecar(&stored).is_some());
-        for again in [admit_create(&stored), admit_update(&stored, &stored), admit_update(&written, &stored)] {
-            prop_assert_eq!(&again, &stored);
+        for readmitted in [admit_create(&stored), admit_update(&stored, &stored), admit_update(&manifest, &stored)] {
+            prop_assert_eq!(&readmitted, &stored);
         }
-        prop_assert_eq!(admit_update(&without_join_label(stored.clone()), &stored), without_join_label(written));
+        let after_leaving = admit_update(&without_join_label(stored.clone()), &stored);
+        prop_assert_eq!(after_leaving, without_join_label(manifest));
     }
 
     #[test]
-    fn a_field_of_any_type_gives_a_patch_that_applies(
+    fn field_of_wrong_type_gives_a_valid_patch_or_a_template_error(
         path in proptest::sample::select(vec![
-            "/metadata", "/metadata/labels", OWN, "/spec", "/spec/template", "/spec/template/metadata", OF_PODS, POD,
+            "/metadata", "/metadata/labels", SET_ANNOTATIONS,
+            "/spec", "/spec/template", "/spec/template/metadata", POD_ANNOTATIONS, POD_SPEC,
             "/spec/template/spec/volumes", "/spec/template/spec/containers/0", "/spec/template/spec/containers/0/env",
         ]),
         value in proptest::sample::select(vec![json!(null), json!(1), json!("a"), json!([]), json!([1])]),
     ) {
-        let stored = admit_create(&chart_stateful_set("a"));
-        for broken in [chart_stateful_set("a"), stored.clone()].map(|set| merge_at(set, path, &value)) {
-            for (new, old) in [(&broken, &stored), (&stored, &broken)] {
-                prop_assert!(admit(new, Some(old), "").err().is_none_or(|error| error.field.starts_with("spec.template")));
+        let stored = admit_create(&user_set());
+        for malformed in [user_set(), stored.clone()].map(|set| merge_at(set, path, &value)) {
+            for (new, old) in [(&malformed, &stored), (&stored, &malformed)] {
+                let error = try_admit_update(new, old).err();
+                prop_assert!(error.is_none_or(|error| error.field.starts_with("spec.template")));
             }
         }
     }

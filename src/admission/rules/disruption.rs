@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_that_blocks_every_eviction_gets_a_warning() {
+    fn budget_that_blocks_every_eviction_gets_a_warning() {
         for (field, value, replicas, is_blocking) in [
             ("minAvailable", json!("50%"), 1, true),
             ("minAvailable", json!("50%"), 2, false),
@@ -106,7 +106,9 @@ mod tests {
         ] {
             let spec = json!({ "nodeType": "Horizon", "replicas": replicas, field: value });
             let mut verdict = Verdict::default();
+
             check(&Json::from(&spec), &mut verdict);
+
             assert_eq!(verdict.warnings.len(), usize::from(is_blocking), "{spec}");
         }
     }

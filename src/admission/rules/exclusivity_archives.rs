@@ -140,56 +140,71 @@ fn archive_in_use(name: &str, config: &ValidatorConfig, other: &str) -> FieldErr
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::admission::fixtures::{Known, validate, validator, with_value};
+    use crate::admission::fixtures::{Known, NO_ERRORS, error_fields, validate, validator, with_config, with_spec};
 
-    fn by_commands(name: &str, put: &str) -> Value {
+    fn with_history_commands(name: &str, put: &str) -> Value {
         let history = json!({ "publish": "Commands", "commands": { "get": "get {0} {1}", "put": put } });
-        with_value(validator(name), "/spec/validatorConfig/history", &history)
+        with_config(validator(name), "history", history)
     }
 
-    fn in_core_config(name: &str, put: &str) -> Value {
+    fn with_core_config_archive(name: &str, put: &str) -> Value {
         let text = format!("[HISTORY.far]\nget='get {{0}} {{1}}'\nput='{put}'");
-        with_value(validator(name), "/spec/validatorConfig/coreConfig", &json!(text))
+        with_config(validator(name), "coreConfig", text)
     }
 
-    fn refused(node: &Value, old: Option<&Value>, other: &Value) -> Vec<String> {
-        let errors = validate(node, old, &Known(vec![node.clone(), other.clone()])).errors;
-        errors.into_iter().map(|error| error.field).collect()
+    /// Returns the refused fields of `node`, if `other` is in the same namespace.
+    fn errors_beside(node: &Value, old: Option<&Value>, other: &Value) -> Vec<String> {
+        error_fields(&validate(node, old, &Known(vec![node.clone(), other.clone()])))
     }
 
     #[test]
-    fn two_validators_with_one_destination_are_refused() {
+    fn validator_is_refused_when_another_publishes_to_the_same_archive() {
         let bucket = "aws s3 cp {0} s3://b/v/{1}";
-        let at = |endpoint: &str| format!("{bucket} --endpoint-url{endpoint}");
-        for (own, theirs, is_shared) in [
-            (bucket, bucket, true),
-            (bucket, "/bin/aws  s3 cp --quiet {0} s3://b/v/{1}", true),
-            (bucket, "aws s3 cp {0} s3://b/v2/{1}", false),
-            (&at(" https://a"), &at("=https://a"), true),
-            (&at(" https://a"), &at(" https://b"), false),
-            ("upload {0} {1}", "upload {0}  {1}", true),
-            ("upload -c a {0} {1}", "upload -c b {0} {1}", false),
-            ("cp {0} /shared/{1}", "cp {0} /shared/{1}", true),
-            ("cp {0} /data/a/{1}", "cp {0} /data/a/{1}", false),
-            ("cp {0} a/{1}", "cp {0} a/{1}", false),
-        ] {
-            for other in [by_commands("b", theirs), in_core_config("b", theirs)] {
+        let at_endpoint = |endpoint: &str| format!("{bucket} --endpoint-url{endpoint}");
+
+        #[rustfmt::skip]
+        let cases = [
+            ("same command", bucket, bucket, true),
+            ("same bucket path", bucket, "/bin/aws  s3 cp --quiet {0} s3://b/v/{1}", true),
+            ("another bucket path", bucket, "aws s3 cp {0} s3://b/v2/{1}", false),
+            ("same endpoint", &at_endpoint(" https://a"), &at_endpoint("=https://a"), true),
+            ("another endpoint", &at_endpoint(" https://a"), &at_endpoint(" https://b"), false),
+            ("same unknown program", "upload {0} {1}", "upload {0}  {1}", true),
+            ("other arguments", "upload -c a {0} {1}", "upload -c b {0} {1}", false),
+            ("same shared directory", "cp {0} /shared/{1}", "cp {0} /shared/{1}", true),
+            ("each pod's own volume", "cp {0} /data/a/{1}", "cp {0} /data/a/{1}", false),
+            ("relative path", "cp {0} a/{1}", "cp {0} a/{1}", false),
+        ];
+        for (case, put, other_put, is_shared) in cases {
+            for other in [
+                with_history_commands("b", other_put),
+                with_core_config_archive("b", other_put),
+            ] {
                 for (node, field) in [
-                    (by_commands("a", own), "history.commands.put"),
-                    (in_core_config("a", own), "coreConfig"),
+                    (
+                        with_history_commands("a", put),
+                        "spec.validatorConfig.history.commands.put",
+                    ),
+                    (with_core_config_archive("a", put), "spec.validatorConfig.coreConfig"),
                 ] {
-                    let expected = Vec::from_iter(is_shared.then(|| format!("spec.validatorConfig.{field}")));
-                    assert_eq!(refused(&node, None, &other), expected, "{own} and {theirs}");
+                    let expected = is_shared.then_some(field);
+                    assert_eq!(errors_beside(&node, None, &other), expected.as_slice(), "{case}");
                 }
             }
         }
     }
 
     #[test]
-    fn a_suspended_validator_hands_its_archive_over_and_cannot_resume() {
-        let [a, b] = ["a", "b"].map(|name| by_commands(name, "aws s3 cp {0} s3://b/{1}"));
-        let suspended = with_value(a.clone(), "/spec/suspended", &json!(true));
-        assert!(refused(&b, None, &suspended).is_empty() && refused(&suspended, Some(&a), &b).is_empty());
-        assert_eq!(refused(&a, Some(&suspended), &b).len(), 1);
+    fn archive_of_suspended_validator_can_be_reused_but_then_it_cannot_resume() {
+        let [old, successor] = ["a", "b"].map(|name| with_history_commands(name, "aws s3 cp {0} s3://b/{1}"));
+        let suspended = with_spec(old.clone(), "suspended", true);
+
+        assert_eq!(errors_beside(&suspended, Some(&old), &successor), NO_ERRORS, "suspend");
+        assert_eq!(
+            errors_beside(&successor, None, &suspended),
+            NO_ERRORS,
+            "create successor"
+        );
+        assert_eq!(errors_beside(&old, Some(&suspended), &successor).len(), 1, "resume");
     }
 }

@@ -312,64 +312,66 @@ fn warn_of_unsuitable_storage(spec: &Json<'_>, verdict: &mut Verdict) {
 mod tests {
     use serde_json::json;
 
-    use crate::admission::context::NoContext;
-    use crate::admission::fixtures::{validate, validator, with_value};
+    use crate::admission::fixtures::{validate_create, validator, with_config, with_spec};
 
     #[test]
-    fn only_an_archive_on_the_volume_is_pruned_and_never_to_less_than_a_catch_up_needs() {
-        for (publish, kept, is_complete, expected) in [
-            ("Volume", json!(1000), false, None),
-            (
-                "Volume",
-                json!(999),
-                false,
-                Some("use a number from 1000 to 2147483647"),
-            ),
-            ("Volume", json!(1_i64 << 32), false, Some("out of range")),
-            ("Volume", json!("1d"), false, Some("out of range")),
-            ("None", json!(1000), false, Some("only if history.publish is Volume")),
-            ("Volume", json!(1000), true, Some("replays all history")),
-        ] {
-            let mut node = with_value(validator("a"), "/spec/storage", &json!({ "size": "1Gi" }));
-            node["spec"]["validatorConfig"]["history"] = json!({ "publish": publish, "keepLedgers": kept });
-            node["spec"]["validatorConfig"]["catchupComplete"] = json!(is_complete);
-            let verdict = validate(&node, None, &NoContext);
-            assert_eq!(verdict.passes(), expected.is_none() || is_complete, "{verdict:?}");
-            let said = format!("{verdict:?}");
-            assert!(said.contains(expected.unwrap_or("warnings: []")), "{said}");
-        }
-    }
+    fn keep_ledgers_needs_an_archive_on_the_volume_and_at_least_1000() {
+        #[rustfmt::skip]
+        let cases = [
+            ("minimum", "Volume", json!(1000), false, None),
+            ("below the minimum", "Volume", json!(999), false, Some("use a number from 1000 to 2147483647")),
+            ("above the maximum", "Volume", json!(1_i64 << 32), false, Some("out of range")),
+            ("not a number", "Volume", json!("1d"), false, Some("out of range")),
+            ("no archive", "None", json!(1000), false, Some("only if history.publish is Volume")),
+            ("with catchupComplete", "Volume", json!(1000), true, Some("replays all history")),
+        ];
+        for (case, publish, keep_ledgers, catchup_complete, message) in cases {
+            let mut node = with_spec(validator("a"), "storage/size", "1Gi");
+            node["spec"]["validatorConfig"]["history"] = json!({ "publish": publish, "keepLedgers": keep_ledgers });
+            node["spec"]["validatorConfig"]["catchupComplete"] = json!(catchup_complete);
 
-    #[test]
-    fn a_backup_needs_a_private_network_an_archive_on_the_volume_and_a_url() {
-        for (network, publish, url, secret, expected) in [
-            ("A ; 2026", "Volume", "s3://a/b", "store", None),
-            ("testnet", "Volume", "s3://a/b", "store", Some("public network")),
-            ("A ; 2026", "None", "s3://a/b", "store", Some("copies the archive")),
-            ("A ; 2026", "Volume", "https://a/b", "store", Some("AWS_ENDPOINT_URL")),
-            (
-                "A ; 2026",
-                "Volume",
-                "s3://a/b",
-                "A B",
-                Some("backup.credentialsSecretRef"),
-            ),
-        ] {
-            let mut node = with_value(validator("a"), "/spec/network", &json!(network));
-            let backup = json!({ "url": url, "credentialsSecretRef": secret });
-            node["spec"]["validatorConfig"]["history"] = json!({ "publish": publish, "backup": backup });
-            let verdict = validate(&node, None, &NoContext);
-            assert_eq!(verdict.passes(), expected.is_none(), "{verdict:?}");
-            assert!(
-                format!("{verdict:?}").contains(expected.unwrap_or_default()),
-                "{verdict:?}"
+            let verdict = validate_create(&node);
+
+            // The message about `catchupComplete` is only a warning.
+            assert_eq!(
+                verdict.passes(),
+                message.is_none() || catchup_complete,
+                "{case}: {verdict:?}"
             );
+            match message {
+                Some(message) => assert!(format!("{verdict:?}").contains(message), "{case}: {verdict:?}"),
+                None => assert!(verdict.warnings.is_empty(), "{case}: {verdict:?}"),
+            }
         }
     }
 
     #[test]
-    fn a_command_that_follows_any_redirect_is_warned_of() {
-        for (program, warned) in [
+    fn backup_needs_private_network_archive_on_the_volume_and_valid_fields() {
+        #[rustfmt::skip]
+        let cases = [
+            ("valid", "A ; 2026", "Volume", "s3://a/b", "store", None),
+            ("public network", "testnet", "Volume", "s3://a/b", "store", Some("public network")),
+            ("no archive", "A ; 2026", "None", "s3://a/b", "store", Some("copies the archive")),
+            ("HTTPS URL", "A ; 2026", "Volume", "https://a/b", "store", Some("AWS_ENDPOINT_URL")),
+            ("invalid Secret name", "A ; 2026", "Volume", "s3://a/b", "A B", Some("backup.credentialsSecretRef")),
+        ];
+        for (case, network, publish, url, secret, error) in cases {
+            let history = json!({ "publish": publish, "backup": { "url": url, "credentialsSecretRef": secret } });
+            let node = with_config(with_spec(validator("a"), "network", network), "history", history);
+
+            let verdict = validate_create(&node);
+
+            assert_eq!(verdict.passes(), error.is_none(), "{case}: {verdict:?}");
+            if let Some(error) = error {
+                assert!(format!("{verdict:?}").contains(error), "{case}: {verdict:?}");
+            }
+        }
+    }
+
+    /// A redirect could lead the command to stellar-core's own command port.
+    #[test]
+    fn archive_command_that_follows_redirects_gets_warning() {
+        for (program, is_warned) in [
             ("curl -sf", false),
             ("curl -sfL", true),
             ("/usr/bin/curl --location", true),
@@ -381,15 +383,18 @@ mod tests {
         ] {
             let get = format!("{program} https://history.example/{{0}} -o {{1}}");
             let commands = json!({ "publish": "Commands", "commands": { "get": get, "put": "store {0} {1}" } });
+
             for (field, value) in [
                 ("coreConfig", json!(format!("[HISTORY.a]\nget=\"{get}\""))),
                 ("history", commands),
             ] {
-                let node = with_value(validator("a"), &format!("/spec/validatorConfig/{field}"), &value);
-                let warnings = validate(&node, None, &NoContext).warnings.concat();
+                let warnings = validate_create(&with_config(validator("a"), field, value))
+                    .warnings
+                    .concat();
+
                 assert_eq!(
                     warnings.contains("command port"),
-                    warned,
+                    is_warned,
                     "{program} in {field}: {warnings}"
                 );
             }

@@ -213,215 +213,167 @@ mod tests {
 
     use super::*;
     use crate::admission::context::NoContext;
-    use crate::admission::fixtures::{Known, horizon, validate, validator, with_value};
+    use crate::admission::fixtures::{
+        Known, NO_ERRORS, assert_only_warning, error_fields, horizon, rpc, validate, validate_create, validator,
+        with_spec,
+    };
 
-    fn rpc() -> Value {
-        json!({
-            "apiVersion": "stellar.org/v1alpha1",
-            "kind": "StellarNode",
-            "metadata": { "name": "rpc", "namespace": "stellar" },
-            "spec": { "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4", "sorobanConfig": {} },
-        })
+    /// Returns the refused fields, and asserts that there is no warning.
+    #[track_caller]
+    fn only_errors(node: &Value) -> Vec<String> {
+        let verdict = validate_create(node);
+        assert!(verdict.warnings.is_empty(), "{node}: {verdict:?}");
+        error_fields(&verdict)
     }
 
-    fn fields(object: &Value) -> Vec<String> {
-        let verdict = validate(object, None, &NoContext);
-        assert_eq!(verdict.warnings, [] as [&str; 0], "{object}");
-        verdict.errors.into_iter().map(|error| error.field).collect()
-    }
-
-    fn warnings(object: &Value, context: &dyn Context) -> Vec<String> {
-        let verdict = validate(object, None, context);
-        assert_eq!(verdict.errors, [], "{object}");
+    /// Returns the warnings, and asserts that there is no error.
+    #[track_caller]
+    fn only_warnings(node: &Value, context: &dyn Context) -> Vec<String> {
+        let verdict = validate(node, None, context);
+        assert_eq!(verdict.errors, [], "{node}");
         verdict.warnings
     }
 
     #[test]
-    fn what_is_refused() {
-        let (h, s) = ("spec.horizonConfig", "spec.sorobanConfig");
-        for (object, pointer, value, field) in [
-            (
-                horizon(),
-                "/horizonConfig/databaseSecretRef",
-                json!(""),
-                format!("{h}.databaseSecretRef"),
-            ),
-            (
-                horizon(),
-                "/horizonConfig/databaseSecretRef",
-                json!("A b"),
-                format!("{h}.databaseSecretRef"),
-            ),
-            (
-                horizon(),
-                "/horizonConfig/databaseSecretKey",
-                json!("A b"),
-                format!("{h}.databaseSecretKey"),
-            ),
-            (
-                horizon(),
-                "/horizonConfig/stellarCoreUrl",
-                json!("core"),
-                format!("{h}.stellarCoreUrl"),
-            ),
-            (
-                horizon(),
-                "/horizonConfig",
-                json!({ "databaseSecretRef": "db", "enableIngest": false }),
-                format!("{h}.stellarCoreUrl"),
-            ),
-            (
-                horizon(),
-                "/horizonConfig/captiveCoreConfig",
-                json!("A"),
-                format!("{h}.captiveCoreConfig"),
-            ),
-            (
-                rpc(),
-                "/sorobanConfig/captiveCoreConfig",
-                json!("HTTP_PORT=1"),
-                format!("{s}.captiveCoreConfig"),
-            ),
-            (
-                rpc(),
-                "/sorobanConfig/historyArchiveUrls",
-                json!(["http://a", "http://a b"]),
-                format!("{s}.historyArchiveUrls[1]"),
-            ),
-            (
-                rpc(),
-                "/sorobanConfig/friendbotUrl",
-                json!("bot"),
-                format!("{s}.friendbotUrl"),
-            ),
-            (
-                horizon(),
-                "/env",
-                json!([{ "name": "NETWORK", "value": "testnet" }]),
-                "spec.env[0].name".to_owned(),
-            ),
-            (
-                rpc(),
-                "/env",
-                json!([{ "name": "NETWORK", "value": "testnet" }]),
-                "spec.env[0].name".to_owned(),
-            ),
-            (rpc(), "/minAvailable", json!("1"), "spec.minAvailable".to_owned()),
-            (rpc(), "/minAvailable", json!("101%"), "spec.minAvailable".to_owned()),
-            (rpc(), "/maxUnavailable", json!(-1), "spec.maxUnavailable".to_owned()),
-            (rpc(), "/maxUnavailable", json!("+5%"), "spec.maxUnavailable".to_owned()),
-        ] {
-            let object = with_value(object, &format!("/spec{pointer}"), &value);
-            assert_eq!(fields(&object), [field], "{object}");
+    fn invalid_horizon_or_rpc_setting_is_refused_at_its_field() {
+        let with_budget = with_spec(rpc(), "minAvailable", 0);
+        let with_pvc = with_spec(rpc(), "storage/size", "1Gi");
+
+        #[rustfmt::skip]
+        let cases = [
+            ("empty Secret name", horizon(), "horizonConfig/databaseSecretRef", json!(""),
+                "spec.horizonConfig.databaseSecretRef"),
+            ("invalid Secret name", horizon(), "horizonConfig/databaseSecretRef", json!("A b"),
+                "spec.horizonConfig.databaseSecretRef"),
+            ("invalid Secret key", horizon(), "horizonConfig/databaseSecretKey", json!("A b"),
+                "spec.horizonConfig.databaseSecretKey"),
+            ("URL without scheme", horizon(), "horizonConfig/stellarCoreUrl", json!("core"),
+                "spec.horizonConfig.stellarCoreUrl"),
+            ("no ingestion and no URL", horizon(), "horizonConfig",
+                json!({ "databaseSecretRef": "db", "enableIngest": false }), "spec.horizonConfig.stellarCoreUrl"),
+            ("invalid TOML", horizon(), "horizonConfig/captiveCoreConfig", json!("A"),
+                "spec.horizonConfig.captiveCoreConfig"),
+            ("reserved key", rpc(), "sorobanConfig/captiveCoreConfig", json!("HTTP_PORT=1"),
+                "spec.sorobanConfig.captiveCoreConfig"),
+            ("invalid archive URL", rpc(), "sorobanConfig/historyArchiveUrls", json!(["http://a", "http://a b"]),
+                "spec.sorobanConfig.historyArchiveUrls[1]"),
+            ("invalid friendbot URL", rpc(), "sorobanConfig/friendbotUrl", json!("bot"),
+                "spec.sorobanConfig.friendbotUrl"),
+            ("Horizon's reserved variable", horizon(), "env", json!([{ "name": "NETWORK", "value": "testnet" }]),
+                "spec.env[0].name"),
+            ("RPC's reserved variable", rpc(), "env", json!([{ "name": "NETWORK", "value": "testnet" }]),
+                "spec.env[0].name"),
+            ("number in quotes", rpc(), "minAvailable", json!("1"), "spec.minAvailable"),
+            ("above 100%", rpc(), "minAvailable", json!("101%"), "spec.minAvailable"),
+            ("negative number", rpc(), "maxUnavailable", json!(-1), "spec.maxUnavailable"),
+            ("percentage with a sign", rpc(), "maxUnavailable", json!("+5%"), "spec.maxUnavailable"),
+            ("both budget fields", with_budget, "maxUnavailable", json!(1), "spec.maxUnavailable"),
+            ("two pods with one PVC", with_pvc, "replicas", json!(2), "spec.replicas"),
+        ];
+        for (case, node, path, value, field) in cases {
+            assert_eq!(only_errors(&with_spec(node, path, value)), [field], "{case}");
         }
-        let both = with_value(rpc(), "/spec/minAvailable", &json!(0));
-        assert_eq!(
-            fields(&with_value(both, "/spec/maxUnavailable", &json!(1))),
-            ["spec.maxUnavailable"]
+    }
+
+    #[test]
+    fn valid_horizon_or_rpc_setting_gets_no_error_or_warning() {
+        for (node, path, value) in [
+            (horizon(), "replicas", json!(3)),
+            (horizon(), "storage", json!({ "size": "10Gi" })),
+            (horizon(), "horizonConfig", json!({ "databaseSecretRef": "db" })),
+            (horizon(), "horizonConfig/enableIngest", json!(false)),
+            (rpc(), "storage", json!({ "size": "10Gi", "retentionPolicy": "Retain" })),
+            (rpc(), "sorobanConfig/maxEventsPerRequest", json!(10)),
+            (rpc(), "maxUnavailable", json!("50%")),
+            (rpc(), "minAvailable", json!(0)),
+        ] {
+            assert_eq!(only_errors(&with_spec(node, path, value)), NO_ERRORS, "{path}");
+        }
+    }
+
+    #[test]
+    fn ineffective_or_risky_setting_gets_one_warning() {
+        for (node, path, value, expected) in [
+            (horizon(), "horizonConfig/ingestWorkers", json!(4), "ingestWorkers"),
+            (rpc(), "sorobanConfig/enablePreflight", json!(true), "enablePreflight"),
+            (rpc(), "network", json!("futurenet"), "captiveCoreConfig: absent"),
+            (rpc(), "minAvailable", json!(1), "evicted"),
+            (rpc(), "minAvailable", json!("100%"), "evicted"),
+            (rpc(), "maxUnavailable", json!("0%"), "evicted"),
+            (validator("v1"), "maxUnavailable", json!(1), "no effect"),
+        ] {
+            let case = format!("{path}: {value}");
+
+            let warnings = only_warnings(&with_spec(node, path, value), &NoContext);
+
+            assert_only_warning(&case, &warnings, Some(expected));
+        }
+    }
+
+    #[test]
+    fn private_horizon_gets_warning_when_all_validators_have_another_passphrase() {
+        let node = with_spec(horizon(), "network", "My network");
+        let validator_on = |network: &str| Known(vec![with_spec(validator("v1"), "network", network)]);
+
+        assert_only_warning("no validators yet", &only_warnings(&node, &NoContext), None);
+        assert_only_warning(
+            "same passphrase",
+            &only_warnings(&node, &validator_on("My network")),
+            None,
         );
-        let shared = with_value(rpc(), "/spec/storage", &json!({ "size": "1Gi" }));
-        assert_eq!(
-            fields(&with_value(shared, "/spec/replicas", &json!(2))),
-            ["spec.replicas"]
-        );
+
+        let warnings = only_warnings(&node, &validator_on("My netwrok")).join("\n");
+        assert!(warnings.contains("no validator of this namespace is on"), "{warnings}");
     }
 
     #[test]
-    fn what_is_fine() {
-        for (object, pointer, value) in [
-            (horizon(), "/replicas", json!(3)),
-            (horizon(), "/storage", json!({ "size": "10Gi" })),
-            (horizon(), "/horizonConfig", json!({ "databaseSecretRef": "db" })),
-            (horizon(), "/horizonConfig/enableIngest", json!(false)),
-            (
-                rpc(),
-                "/storage",
-                json!({ "size": "10Gi", "retentionPolicy": "Retain" }),
-            ),
-            (rpc(), "/sorobanConfig/maxEventsPerRequest", json!(10)),
-            (rpc(), "/maxUnavailable", json!("50%")),
-            (rpc(), "/minAvailable", json!(0)),
+    fn mainnet_horizon_gets_warning_about_history_retention() {
+        let warnings = only_warnings(&with_spec(horizon(), "network", "mainnet"), &NoContext).join("\n");
+
+        assert!(warnings.contains("HISTORY_RETENTION_COUNT"), "{warnings}");
+    }
+
+    /// A validator serves its HTTP port only on localhost.
+    #[test]
+    fn stellar_core_url_gets_warning_when_it_names_http_port_of_a_validator() {
+        let context = Known(vec![validator("v1")]);
+
+        for (url, is_warned) in [
+            ("http://v1:11626", true),
+            ("http://v1-headless:11626", true),
+            ("http://v1-headless.stellar.svc:11626/", true),
+            ("http://v1-0.v1-headless.stellar.svc.cluster.local:11626", true),
+            ("http://v1:8080", false),
+            ("http://v1", false),
+            ("http://v10:11626", false),
+            ("http://core:11626", false),
+            ("http://localhost:11626", false),
         ] {
-            let object = with_value(object, &format!("/spec{pointer}"), &value);
-            assert_eq!(fields(&object), [] as [&str; 0], "{object}");
+            let node = with_spec(horizon(), "horizonConfig/stellarCoreUrl", url);
+
+            let warnings = only_warnings(&node, &context).join("\n");
+
+            assert_eq!(warnings.contains("localhost"), is_warned, "{url}: {warnings}");
         }
     }
 
     #[test]
-    fn what_is_told() {
-        for (object, pointer, value, word) in [
-            (horizon(), "/horizonConfig/ingestWorkers", json!(4), "ingestWorkers"),
-            (rpc(), "/sorobanConfig/enablePreflight", json!(true), "enablePreflight"),
-            (rpc(), "/network", json!("futurenet"), "captiveCoreConfig: absent"),
-            (rpc(), "/minAvailable", json!(1), "evicted"),
-            (rpc(), "/minAvailable", json!("100%"), "evicted"),
-            (rpc(), "/maxUnavailable", json!("0%"), "evicted"),
-            (validator("v1"), "/maxUnavailable", json!(1), "no effect"),
-        ] {
-            let object = with_value(object, &format!("/spec{pointer}"), &value);
-            let warnings = warnings(&object, &NoContext);
-            assert_eq!(warnings.len(), 1, "{object}: {warnings:?}");
-            assert!(warnings[0].contains(word), "{word}: {warnings:?}");
-        }
-        let private = with_value(horizon(), "/spec/network", &json!("My network"));
-        let on = |network: &str| Known(vec![with_value(validator("v1"), "/spec/network", &json!(network))]);
-        assert_eq!(warnings(&private, &NoContext), [""; 0], "its validators may still come");
-        assert_eq!(warnings(&private, &on("My network")), [""; 0]);
-        let said = warnings(&private, &on("My netwrok")).join("\n");
-        assert!(said.contains("no validator of this namespace is on"), "{said}");
-        let on_mainnet = with_value(horizon(), "/spec/network", &json!("mainnet"));
-        assert!(
-            warnings(&on_mainnet, &NoContext)
-                .join("\n")
-                .contains("HISTORY_RETENTION_COUNT")
-        );
-    }
-
-    #[test]
-    fn the_http_port_of_a_validator_is_told() {
-        let known = Known(vec![validator("v1")]);
-        let told = |url: &str| {
-            let object = with_value(horizon(), "/spec/horizonConfig/stellarCoreUrl", &json!(url));
-            warnings(&object, &known).iter().any(|said| said.contains("localhost"))
-        };
-        for url in [
-            "http://v1:11626",
-            "http://v1-headless:11626",
-            "http://v1-headless.stellar.svc:11626/",
-            "http://v1-0.v1-headless.stellar.svc.cluster.local:11626",
-        ] {
-            assert!(told(url), "{url}");
-        }
-        for url in [
-            "http://v1:8080",
-            "http://v1",
-            "http://v10:11626",
-            "http://core:11626",
-            "http://localhost:11626",
-        ] {
-            assert!(!told(url), "{url}");
-        }
-    }
-
-    #[test]
-    fn the_samples_pass_in_silence() {
-        for (file, sample) in [
+    fn sample_manifests_get_no_error_or_warning() {
+        #[rustfmt::skip]
+        let cases = [
             ("horizon.yaml", include_str!("../../../manifests/samples/horizon.yaml")),
-            (
-                "soroban-rpc.yaml",
-                include_str!("../../../manifests/samples/soroban-rpc.yaml"),
-            ),
-            (
-                "validator.yaml",
-                include_str!("../../../manifests/samples/validator.yaml"),
-            ),
-        ] {
-            let reports = crate::commands::check::check(&[(file.to_owned(), sample.to_owned())]).0;
+            ("soroban-rpc.yaml", include_str!("../../../manifests/samples/soroban-rpc.yaml")),
+            ("validator.yaml", include_str!("../../../manifests/samples/validator.yaml")),
+        ];
+        for (file, sample) in cases {
+            let (reports, _) = crate::commands::check::check(&[(file.to_owned(), sample.to_owned())]);
+
             let [report] = &reports[..] else {
-                panic!("{file} is one object");
+                panic!("{file}: expected one object");
             };
             assert!(report.judged, "{file}");
-            assert_eq!((&report.errors[..], &report.warnings[..]), (&[][..], &[][..]), "{file}");
+            assert_eq!(report.errors, [], "{file}");
+            assert_only_warning(file, &report.warnings, None);
         }
     }
 }

@@ -75,11 +75,14 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::admission::fixtures::{assert_only_warning, error_fields};
 
     #[test]
-    fn image_and_version_must_make_a_reference() {
+    fn image_and_version_must_form_a_valid_image_reference() {
         let digest = format!("@sha256:{}", "5c".repeat(32));
-        let (pinned, by_digest) = (format!("27.1.0{digest}"), format!("example.org/core{digest}"));
+        let pinned = format!("27.1.0{digest}");
+        let by_digest = format!("example.org/core{digest}");
+
         for (image, version, field) in [
             ("stellar/stellar-core", "26.0.1-3109.e78c97ed0.jammy", None),
             ("localhost:5000/a_b/c__d/e--f.g", "latest", None),
@@ -100,13 +103,12 @@ mod tests {
             ("core", "27.1.0@sha256:5c", Some("spec.version")),
             ("core", &digest, Some("spec.version")),
         ] {
+            let spec = json!({ "image": image, "version": version });
             let mut verdict = Verdict::default();
-            check(
-                &Json::from(&json!({ "image": image, "version": version })),
-                &mut verdict,
-            );
-            let fields: Vec<&str> = verdict.errors.iter().map(|error| error.field.as_str()).collect();
-            assert_eq!(fields, Vec::from_iter(field), "{image} {version}");
+
+            check(&Json::from(&spec), &mut verdict);
+
+            assert_eq!(error_fields(&verdict), field.as_slice(), "{spec}");
         }
     }
 
@@ -122,8 +124,8 @@ mod tests {
     }
 
     #[test]
-    fn a_version_change_gets_the_advice_for_its_pair_of_releases() {
-        for (kind, old, new, words) in [
+    fn version_change_gets_the_advice_for_its_pair_of_releases() {
+        for (node_type, old, new, advice) in [
             ("Validator", "28.0.0", "27.1.0", None),
             ("Validator", "27.1.0", "26.0.1@sha256:5c", None),
             ("Validator", "26.0.1", "25.2.0", Some("restore a snapshot")),
@@ -140,26 +142,29 @@ mod tests {
             ("SorobanRpc", "28.0.0", "27.0.0", Some("older RPC")),
             ("SorobanRpc", "27.0.0", "28.0.0", None),
         ] {
-            let warnings = change_warnings(json!({ "nodeType": kind, "storage": {} }), old, new);
-            assert_eq!(warnings.len(), usize::from(words.is_some()), "{kind} {old} {new}");
-            assert!(warnings.concat().contains(words.unwrap_or_default()), "{warnings:?}");
+            let warnings = change_warnings(json!({ "nodeType": node_type, "storage": {} }), old, new);
+
+            assert_only_warning(&format!("{node_type} from {old} to {new}"), &warnings, advice);
         }
     }
 
     #[test]
-    fn an_rpc_without_a_volume_can_always_go_back() {
-        assert_eq!(
-            change_warnings(json!({ "nodeType": "SorobanRpc" }), "28.0.0", "27.0.0"),
-            [""; 0]
-        );
+    fn rpc_downgrade_gets_no_warning_without_a_volume() {
+        let warnings = change_warnings(json!({ "nodeType": "SorobanRpc" }), "28.0.0", "27.0.0");
+
+        assert_eq!(warnings, Vec::<String>::new());
     }
 
     #[test]
-    fn a_shorter_or_longer_tag_of_the_same_release_is_no_downgrade() {
-        for kind in ["Validator", "Horizon", "SorobanRpc"] {
+    fn shorter_or_longer_tag_of_the_same_release_is_no_downgrade() {
+        for node_type in ["Validator", "Horizon", "SorobanRpc"] {
             for (old, new) in [("26.0.1", "26"), ("26", "26.0.1"), ("30.0.1", "30.0"), ("30", "30.0.1")] {
-                let warnings = change_warnings(json!({ "nodeType": kind, "storage": {} }), old, new);
-                assert!(!warnings.concat().contains("older"), "{warnings:?}");
+                let warnings = change_warnings(json!({ "nodeType": node_type, "storage": {} }), old, new);
+
+                assert!(
+                    !warnings.concat().contains("older"),
+                    "{node_type} from {old} to {new}: {warnings:?}"
+                );
             }
         }
     }
@@ -172,7 +177,7 @@ mod tests {
         })]
 
         #[test]
-        fn no_text_makes_the_parser_panic(text in r"([aA1._:/@\[\]+ -]|a{60}|1{120}|sha256:){0,14}") {
+        fn is_image_never_panics_or_accepts_a_space(text in r"([aA1._:/@\[\]+ -]|a{60}|1{120}|sha256:){0,14}") {
             prop_assert!(!(is_image(&text) && text.contains(' ')));
         }
     }

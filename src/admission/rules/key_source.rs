@@ -76,32 +76,35 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::admission::fixtures::error_fields;
 
     #[test]
-    fn each_problem_has_its_field() {
+    fn invalid_kms_config_is_refused_at_its_field() {
         let kms = |path: &str, csi: Value| json!({ "keySource": "KMS", "kmsConfig": { "seedPath": path, "csi": csi } });
-        let good = json!({ "driver": "secrets-store.csi.k8s.io", "nodePublishSecretRef": { "name": "a" } });
-        for (config, expected) in [
-            (kms("/mnt/secrets/seed", good.clone()), None),
-            (kms("/seed", Value::Null), None),
-            (json!({ "keySource": "KMS" }), Some("seedPath")),
-            (kms("seed", Value::Null), Some("seedPath")),
-            (kms("/seed", good.clone()), Some("seedPath")),
-            (kms("/config/seed", good.clone()), Some("seedPath")),
-            (kms("/mnt/a", json!({})), Some("csi.driver")),
-            (kms("/mnt/a", json!({ "driver": "a b" })), Some("csi.driver")),
-            (kms("/mnt/a", json!({ "driver": "a".repeat(64) })), Some("csi.driver")),
-            (
-                kms("/mnt/a", json!({ "driver": "a", "nodePublishSecretRef": {} })),
-                Some("csi.nodePublishSecretRef.name"),
-            ),
-            (json!({ "kmsConfig": { "csi": {} } }), None),
-        ] {
+        let valid_csi = json!({ "driver": "secrets-store.csi.k8s.io", "nodePublishSecretRef": { "name": "a" } });
+
+        #[rustfmt::skip]
+        let cases = [
+            ("CSI volume", kms("/mnt/secrets/seed", valid_csi.clone()), None),
+            ("no CSI volume", kms("/seed", Value::Null), None),
+            ("no path", json!({ "keySource": "KMS" }), Some("seedPath")),
+            ("relative path", kms("seed", Value::Null), Some("seedPath")),
+            ("volume at the root", kms("/seed", valid_csi.clone()), Some("seedPath")),
+            ("volume over the config", kms("/config/seed", valid_csi.clone()), Some("seedPath")),
+            ("no driver", kms("/mnt/a", json!({})), Some("csi.driver")),
+            ("invalid driver", kms("/mnt/a", json!({ "driver": "a b" })), Some("csi.driver")),
+            ("long driver name", kms("/mnt/a", json!({ "driver": "a".repeat(64) })), Some("csi.driver")),
+            ("no Secret name", kms("/mnt/a", json!({ "driver": "a", "nodePublishSecretRef": {} })),
+                Some("csi.nodePublishSecretRef.name")),
+            ("kmsConfig is unused", json!({ "kmsConfig": { "csi": {} } }), None),
+        ];
+        for (case, config, field) in cases {
             let mut verdict = Verdict::default();
+
             check(&Json::from(&config), &mut verdict);
-            let fields: Vec<&str> = verdict.errors.iter().map(|error| error.field.as_str()).collect();
-            let expected = expected.map(|field| format!("spec.validatorConfig.kmsConfig.{field}"));
-            assert_eq!(fields, Vec::from_iter(expected.as_deref()), "{config}");
+
+            let expected = field.map(|field| format!("spec.validatorConfig.kmsConfig.{field}"));
+            assert_eq!(error_fields(&verdict), expected.as_slice(), "{case}");
         }
     }
 }

@@ -156,6 +156,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::admission::fixtures::assert_only_warning;
 
     fn warnings(spec: &Value) -> Vec<String> {
         let mut verdict = Verdict::default();
@@ -165,8 +166,8 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_looks_like_a_mistake_is_warned_of() {
-        for (text, advice) in [
+    fn network_name_that_looks_like_a_mistake_gets_warning() {
+        for (network, advice) in [
             ("tesnet", Some("use testnet if")),
             ("test-net", Some("use testnet if")),
             ("mainet", Some("use mainnet if")),
@@ -189,39 +190,36 @@ mod tests {
             ("My Private Network ; 2026", None),
             ("Private test network", None),
         ] {
-            let found = warnings(&json!({ "network": text }));
-            assert_eq!(found.len(), usize::from(advice.is_some()), "{text}: {found:?}");
-            assert!(
-                found.iter().all(|one| one.contains(advice.unwrap_or_default())),
-                "{found:?}"
-            );
+            assert_only_warning(network, &warnings(&json!({ "network": network })), advice);
         }
-        let found = warnings(&json!({ "network": "Custom", "customNetworkPassphrase": "Ours ; 2026" }));
-        assert!(found[0].ends_with("set network: \"Ours ; 2026\""), "{found:?}");
     }
 
     #[test]
-    fn a_map_gets_the_one_line_to_write() {
-        for (spec, line) in [
-            (
-                json!({ "network": { "custom": "Ours ; 2026" } }),
-                "network: \"Ours ; 2026\"",
-            ),
-            (
-                json!({ "network": { "custom": { "passphrase": "Ours ; 2026" } } }),
-                "network: \"Ours ; 2026\"",
-            ),
-            (
-                json!({ "network": { "custom": null }, "customNetworkPassphrase": "Ours ; 2026" }),
-                "network: \"Ours ; 2026\"",
-            ),
-            (json!({ "network": { "testnet": null } }), "network: \"testnet\""),
-            (json!({ "network": {} }), "network: \"My Network ; 2026\""),
-        ] {
+    fn custom_network_passphrase_field_gets_warning_with_the_line_to_write() {
+        let warnings = warnings(&json!({ "network": "Custom", "customNetworkPassphrase": "Ours ; 2026" }));
+
+        assert!(warnings[0].ends_with("set network: \"Ours ; 2026\""), "{warnings:?}");
+    }
+
+    #[test]
+    fn network_written_as_a_map_is_refused_with_the_line_to_write() {
+        #[rustfmt::skip]
+        let cases = [
+            ("passphrase as value", json!({ "network": { "custom": "Ours ; 2026" } }), "network: \"Ours ; 2026\""),
+            ("nested passphrase", json!({ "network": { "custom": { "passphrase": "Ours ; 2026" } } }),
+                "network: \"Ours ; 2026\""),
+            ("separate passphrase", json!({ "network": { "custom": null }, "customNetworkPassphrase": "Ours ; 2026" }),
+                "network: \"Ours ; 2026\""),
+            ("public network", json!({ "network": { "testnet": null } }), "network: \"testnet\""),
+            ("empty map", json!({ "network": {} }), "network: \"My Network ; 2026\""),
+        ];
+        for (case, spec, line) in cases {
             let mut verdict = Verdict::default();
+
             check(&Json::from(&spec), &mut verdict);
-            let said: Vec<String> = verdict.errors.iter().map(ToString::to_string).collect();
-            assert!(said.len() == 1 && said[0].ends_with(line), "{said:?}");
+
+            assert_eq!(verdict.errors.len(), 1, "{case}: {verdict:?}");
+            assert!(verdict.errors[0].to_string().ends_with(line), "{case}: {verdict:?}");
         }
     }
 }

@@ -1,142 +1,147 @@
-//! Seeds in new, changed and stored StellarNodes.
-
-use std::sync::Arc;
+//! Tests that a secret seed pasted into a StellarNode is refused, unless the stored object already contains it.
 
 use serde_json::{Value, json};
 
 use super::{LAST_APPLIED, PROBLEM};
 use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, validate, validator, with_value};
-use crate::admission::reviewer::{Reviewer as _, Rules};
-use crate::util::seeds::sample;
+use crate::admission::fixtures::{horizon, validate, validator, webhook, with_value};
+use crate::admission::reviewer::Reviewer as _;
+use crate::util::seeds;
 
-const CORE: &str = "spec.validatorConfig.coreConfig";
+const CORE_CONFIG: &str = "spec.validatorConfig.coreConfig";
 
-fn set(node: &Value, field: &str, value: impl Into<Value>) -> Value {
+/// A message of this rule, with the field that it names.
+#[derive(Debug, PartialEq)]
+enum Message {
+    Error(String),
+    Warning(String),
+}
+
+fn error(field: &str) -> Message {
+    Message::Error(field.to_owned())
+}
+
+fn warning(field: &str) -> Message {
+    Message::Warning(field.to_owned())
+}
+
+fn with_field(node: &Value, field: &str, value: impl Into<Value>) -> Value {
     with_value(node.clone(), &format!("/{}", field.replace('.', "/")), &value.into())
 }
 
-fn comment(number: u8) -> String {
-    format!("# NODE_SEED=\"{} self\"\n", sample(number))
+fn seed_comment(number: u8) -> String {
+    format!("# NODE_SEED=\"{} self\"\n", seeds::sample(number))
 }
 
-/// The node as `kubectl apply` sends it.
+/// Returns the node as `kubectl apply` sends it, with a copy of itself in an annotation.
 fn applied(node: &Value) -> Value {
-    let copy = json!({ "kubectl.kubernetes.io/last-applied-configuration": node.to_string() });
-    set(node, "metadata.annotations", copy)
+    let annotations = json!({ "kubectl.kubernetes.io/last-applied-configuration": node.to_string() });
+    with_field(node, "metadata.annotations", annotations)
 }
 
-/// The fields that this rule refuses, and those that it warns of.
-fn found(node: &Value, old: Option<&Value>) -> [String; 2] {
+/// Returns the errors and then the warnings about seeds, and asserts that no message reveals the seed.
+fn seed_messages(node: &Value, old: Option<&Value>) -> Vec<Message> {
     let verdict = validate(node, old, &NoContext);
-    assert!(!format!("{verdict:?}").contains(&sample(1)[..12]), "{verdict:?}");
-    let errors = verdict.errors.iter().map(ToString::to_string).collect();
-    [errors, verdict.warnings].map(|lines| {
-        let fields = lines
-            .iter()
-            .filter_map(|line| Some(line.split_once(&format!(": {PROBLEM}"))?.0));
-        fields.collect::<Vec<_>>().join(" ")
-    })
+    assert!(!format!("{verdict:?}").contains(&seeds::sample(1)[..12]), "{verdict:?}");
+
+    let field_in = |text: &str| Some(text.split_once(&format!(": {PROBLEM}"))?.0.to_owned());
+    let errors = verdict.errors.iter().filter_map(|error| field_in(&error.to_string()));
+    let warnings = verdict.warnings.iter().filter_map(|warning| field_in(warning));
+    errors
+        .map(Message::Error)
+        .chain(warnings.map(Message::Warning))
+        .collect()
 }
 
 #[test]
-fn a_seed_in_any_text_is_refused_unless_it_is_stored() {
-    let seed = sample(1);
-    for (field, value, inside) in [
-        (CORE, json!(comment(1)), ""),
-        ("spec.validatorConfig.quorumSet", json!(comment(1)), ""),
-        ("spec.horizonConfig.captiveCoreConfig", json!(comment(1)), ""),
+fn seed_in_any_field_is_refused_unless_already_stored() {
+    let seed = seeds::sample(1);
+    #[rustfmt::skip]
+    let cases = [
+        (CORE_CONFIG, json!(seed_comment(1)), ""),
+        ("spec.validatorConfig.quorumSet", json!(seed_comment(1)), ""),
+        ("spec.horizonConfig.captiveCoreConfig", json!(seed_comment(1)), ""),
         ("spec.network", json!(seed), ""),
         ("spec.env", json!([{ "name": "A", "value": seed }]), "[0].value"),
-        (
-            "spec.sidecars",
-            json!([{ "args": ["a", format!("--key={seed}")] }]),
-            "[0].args[1]",
-        ),
+        ("spec.sidecars", json!([{ "args": ["a", format!("--key={seed}")] }]), "[0].args[1]"),
         ("spec.nodeSelector", json!({ &seed: "a" }), ""),
         ("metadata.labels.key", json!(seed), ""),
         ("metadata.annotations.note", json!(seed), ""),
-    ] {
+    ];
+    for (field, value, path_inside) in cases {
+        let path = format!("{field}{path_inside}");
+
         for clean in [validator("v"), horizon()] {
-            let (node, named) = (set(&clean, field, value.clone()), format!("{field}{inside}"));
-            assert_eq!(found(&node, None), [&named, ""]);
-            assert_eq!(found(&node, Some(&clean)), [&named, ""]);
-            assert_eq!(found(&node, Some(&node)), ["", &named]);
-            assert_eq!(found(&clean, Some(&node)), ["", ""]);
+            let leaked = with_field(&clean, field, value.clone());
+
+            assert_eq!(seed_messages(&leaked, None), [error(&path)], "{path}: created");
+            assert_eq!(seed_messages(&leaked, Some(&clean)), [error(&path)], "{path}: added");
+            assert_eq!(seed_messages(&leaked, Some(&leaked)), [warning(&path)], "{path}: kept");
+            assert_eq!(seed_messages(&clean, Some(&leaked)), [], "{path}: removed");
         }
     }
 }
 
 #[test]
-fn a_stored_seed_excuses_only_its_own_text() {
+fn stored_seed_is_tolerated_only_while_its_text_is_unchanged() {
     let clean = validator("v");
-    let old = set(&clean, CORE, comment(1));
-    let suspended = set(&old, "spec.suspended", true);
-    let only_in_copy = set(&applied(&old), CORE, "");
-    let listed = |items: Value| set(&clean, "spec.a", items);
-    for (case, old, new, expected) in [
-        ("another seed", &old, set(&old, CORE, comment(2)), [CORE, ""]),
-        (
-            "an edit of its text",
-            &old,
-            set(&old, CORE, comment(1) + "#"),
-            [CORE, ""],
-        ),
-        (
-            "a second field",
-            &old,
-            set(&old, "spec.a", comment(1)),
-            ["spec.a", CORE],
-        ),
-        (
-            "a move in a list",
-            &listed(json!(["a", sample(1)])),
-            listed(json!([sample(1)])),
-            ["", "spec.a[0]"],
-        ),
-        ("the status", &clean, set(&clean, "status.message", sample(1)), ["", ""]),
-        ("added by apply", &clean, applied(&old), [CORE, ""]),
-        ("the first apply", &old, applied(&suspended), ["", CORE]),
-        ("a later apply", &applied(&old), applied(&suspended), ["", CORE]),
-        ("removed by apply", &applied(&old), applied(&clean), ["", ""]),
-        (
-            "removed by a patch",
-            &applied(&old),
-            only_in_copy.clone(),
-            ["", LAST_APPLIED],
-        ),
-        ("in a pruned field", &clean, only_in_copy, [LAST_APPLIED, ""]),
-    ] {
-        assert_eq!(found(&new, Some(old)), expected, "{case}");
+    let old = with_field(&clean, CORE_CONFIG, seed_comment(1));
+    let suspended = with_field(&old, "spec.suspended", true);
+    let only_in_annotation = with_field(&applied(&old), CORE_CONFIG, "");
+    let with_list = |items: Value| with_field(&clean, "spec.a", items);
+
+    #[rustfmt::skip]
+    let cases = [
+        ("another seed", &old, with_field(&old, CORE_CONFIG, seed_comment(2)), vec![error(CORE_CONFIG)]),
+        ("an edit of its text", &old, with_field(&old, CORE_CONFIG, seed_comment(1) + "#"), vec![error(CORE_CONFIG)]),
+        ("a second field", &old, with_field(&old, "spec.a", seed_comment(1)),
+            vec![error("spec.a"), warning(CORE_CONFIG)]),
+        ("a move in a list", &with_list(json!(["a", seeds::sample(1)])), with_list(json!([seeds::sample(1)])),
+            vec![warning("spec.a[0]")]),
+        ("the status", &clean, with_field(&clean, "status.message", seeds::sample(1)), vec![]),
+        ("added by apply", &clean, applied(&old), vec![error(CORE_CONFIG)]),
+        ("the first apply", &old, applied(&suspended), vec![warning(CORE_CONFIG)]),
+        ("a later apply", &applied(&old), applied(&suspended), vec![warning(CORE_CONFIG)]),
+        ("removed by apply", &applied(&old), applied(&clean), vec![]),
+        ("removed by a patch", &applied(&old), only_in_annotation.clone(), vec![warning(LAST_APPLIED)]),
+        ("in a pruned field", &clean, only_in_annotation, vec![error(LAST_APPLIED)]),
+    ];
+    for (case, old, new, expected) in cases {
+        assert_eq!(seed_messages(&new, Some(old)), expected, "{case}");
     }
 }
 
 #[test]
 fn both_webhooks_refuse_a_seed_in_an_update_of_metadata() {
-    let (rules, old) = (Rules::new(Arc::new(NoContext)), set(&validator("v"), CORE, comment(1)));
-    for (field, value, allowed) in [
-        ("metadata.annotations.note", sample(1), Some(false)),
-        ("metadata.labels.note", sample(1), Some(false)),
-        ("metadata.name", sample(1), Some(false)),
+    let old = with_field(&validator("v"), CORE_CONFIG, seed_comment(1));
+
+    // `None` means that the review itself is invalid. The allowed update gets a warning about the stored seed.
+    for (field, value, is_allowed) in [
+        ("metadata.annotations.note", seeds::sample(1), Some(false)),
+        ("metadata.labels.note", seeds::sample(1), Some(false)),
+        ("metadata.name", seeds::sample(1), Some(false)),
         ("metadata.annotations.note", "a".to_owned(), Some(true)),
-        ("kind", sample(1), None),
+        ("kind", seeds::sample(1), None),
     ] {
         let request = json!({
             "uid": "1", "operation": "UPDATE", "kind": { "group": "stellar.org", "kind": "StellarNode" },
-            "object": set(&old, field, value), "oldObject": old,
+            "object": with_field(&old, field, value), "oldObject": old,
         });
         let review = json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
         let body = review.to_string().into_bytes();
-        for answer in [rules.mutate(&body), rules.validate(&body)] {
-            let said = String::from_utf8(answer.body).unwrap();
-            assert_eq!(answer.facts.allowed, allowed, "{field}: {said}");
-            assert!(said.contains("a secret seed") && !said.contains(&sample(1)), "{said}");
+
+        for answer in [webhook().mutate(&body), webhook().validate(&body)] {
+            let response = String::from_utf8(answer.body).unwrap();
+            assert_eq!(answer.facts.allowed, is_allowed, "{field}: {response}");
+            assert!(response.contains("a secret seed"), "{field}: {response}");
+            assert!(!response.contains(&seeds::sample(1)), "{field}: {response}");
         }
     }
 }
 
 #[test]
-fn the_controller_accepts_a_stored_seed() {
-    let node = serde_json::from_value(set(&validator("v"), CORE, comment(1))).unwrap();
+fn controller_accepts_stored_node_that_contains_a_seed() {
+    let node = serde_json::from_value(with_field(&validator("v"), CORE_CONFIG, seed_comment(1))).unwrap();
+
     crate::controller::resources::check(&node).unwrap();
 }

@@ -1,4 +1,4 @@
-//! The controller can parse every object that the schema and the rules accept.
+//! Tests that the controller can parse every object that the schema and the webhook's rules accept.
 
 use std::sync::LazyLock;
 
@@ -10,9 +10,9 @@ use proptest::prelude::*;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
-use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, proptest_config, validate, validator, with_value};
-use crate::admission::verdict::Verdict;
+use crate::admission::fixtures::{
+    horizon, proptest_config, validate_create, validate_update, validator, with_spec, with_value,
+};
 use crate::commands::check::schema;
 use crate::crd::{StellarNode, StellarNodeSpec};
 use crate::util::json::Json;
@@ -39,10 +39,10 @@ const NUMBERS: [&str; 16] = [
 
 static SCHEMA: LazyLock<JSONSchemaProps> = LazyLock::new(|| crate::crd::schema().expect("a schema"));
 
-/// Arbitrary choices.
-struct Tape<'a>(std::slice::Iter<'a, u16>);
+/// Builds values from the CRD's schema. Each decision consumes one number from a list that proptest generates.
+struct Generator<'a>(std::slice::Iter<'a, u16>);
 
-impl Tape<'_> {
+impl Generator<'_> {
     fn below(&mut self, end: usize) -> usize {
         usize::from(self.0.next().copied().unwrap_or_default()) % end
     }
@@ -51,7 +51,7 @@ impl Tape<'_> {
         self.below(end) == 1
     }
 
-    /// An arbitrary value with a type of the schema; the other keywords decide about it.
+    /// Returns a value of the schema's type, which may still violate other keywords such as `maximum`.
     fn value(&mut self, schema: &JSONSchemaProps) -> Value {
         if schema.nullable == Some(true) && self.one_in(9) {
             return Value::Null;
@@ -89,8 +89,8 @@ impl Tape<'_> {
                 fields.insert(name.clone(), self.value(schema));
             }
         }
-        if let Some(JSONSchemaPropsOrBool::Schema(each)) = &schema.additional_properties {
-            fields.insert("cpu".to_owned(), self.value(each));
+        if let Some(JSONSchemaPropsOrBool::Schema(value_schema)) = &schema.additional_properties {
+            fields.insert("cpu".to_owned(), self.value(value_schema));
         }
         Value::Object(fields)
     }
@@ -98,10 +98,10 @@ impl Tape<'_> {
     /// A valid node with two arbitrary fields in the spec, and an arbitrary status.
     fn node(mut self) -> Value {
         let fields = SCHEMA.properties.as_ref().expect("fields");
-        let of_spec: Vec<_> = fields["spec"].properties.iter().flatten().collect();
+        let spec_fields: Vec<_> = fields["spec"].properties.iter().flatten().collect();
         let mut node = if self.one_in(2) { horizon() } else { validator("v1") };
         for _ in 0..2 {
-            let (name, schema) = of_spec[self.below(of_spec.len())];
+            let (name, schema) = spec_fields[self.below(spec_fields.len())];
             node["spec"][name] = self.value(schema);
         }
         node["status"] = self.value(&fields["status"]);
@@ -109,51 +109,47 @@ impl Tape<'_> {
     }
 }
 
-/// The object as the API server sends it to the webhook; `None` if it refuses the object itself.
+/// Returns the object as the API server sends it to the webhook, or `None` if the schema refuses it.
 fn after_schema(mut node: Value) -> Option<Value> {
     schema::prune(&SCHEMA, &mut node);
     schema::check(&SCHEMA, &node).is_empty().then_some(node)
-}
-
-fn judge(node: &Value) -> Verdict {
-    validate(node, None, &NoContext)
 }
 
 proptest! {
     #![proptest_config(proptest_config())]
 
     #[test]
-    fn what_the_schema_takes_can_be_read(choices in vec(any::<u16>(), 200)) {
-        if let Some(node) = after_schema(Tape(choices.iter()).node()) {
-            let read = StellarNode::deserialize(&node);
-            prop_assert!(read.is_ok(), "{}: {node}", read.unwrap_err());
+    fn node_that_passes_the_schema_can_be_parsed(choices in vec(any::<u16>(), 200)) {
+        if let Some(node) = after_schema(Generator(choices.iter()).node()) {
+            let parsed = StellarNode::deserialize(&node);
+            prop_assert!(parsed.is_ok(), "{}: {node}", parsed.unwrap_err());
         }
     }
 
     #[test]
-    fn what_the_rules_take_can_be_read(choices in vec(any::<u16>(), 200)) {
-        let node = Tape(choices.iter()).node();
-        let read = StellarNodeSpec::deserialize(&node["spec"]);
-        prop_assert!(!judge(&node).passes() || read.is_ok(), "{}: {node}", read.unwrap_err());
+    fn spec_that_passes_the_rules_can_be_parsed(choices in vec(any::<u16>(), 200)) {
+        let node = Generator(choices.iter()).node();
+        let parsed = StellarNodeSpec::deserialize(&node["spec"]);
+        prop_assert!(!validate_create(&node).passes() || parsed.is_ok(), "{}: {node}", parsed.unwrap_err());
     }
 
     #[test]
-    fn a_borrowed_spec_is_read_as_an_owned_one(choices in vec(any::<u16>(), 200)) {
-        assert_read_the_same(&Tape(choices.iter()).node()["spec"]);
+    fn random_spec_parses_alike_from_borrowed_and_owned_json(choices in vec(any::<u16>(), 200)) {
+        assert_owned_and_borrowed_parse_alike(&Generator(choices.iter()).node()["spec"]);
     }
 }
 
-/// Asserts that the parser gives the same spec, or the same error, for both types of JSON.
-fn assert_read_the_same(spec: &Value) {
+/// Asserts that the parser gives the same spec, or the same error, for an owned [`Value`] and a borrowed [`Json`].
+fn assert_owned_and_borrowed_parse_alike(spec: &Value) {
     let owned = StellarNodeSpec::deserialize(spec);
     let borrowed = StellarNodeSpec::deserialize(&Json::from(spec));
     assert_eq!(format!("{borrowed:?}"), format!("{owned:?}"), "{spec}");
 }
 
 #[test]
-fn a_borrowed_spec_gives_the_same_errors() {
-    let spec =
-        |field: &str, value: Value| with_value(validator("v1"), &format!("/spec/{field}"), &value)["spec"].take();
+fn invalid_spec_gives_same_error_from_borrowed_and_owned_json() {
+    let spec = |path: &str, value: Value| with_spec(validator("v1"), path, value)["spec"].take();
+
     for spec in [
         spec("suspended", json!("yes")),
         spec("suspended", json!(null)),
@@ -169,54 +165,52 @@ fn a_borrowed_spec_gives_the_same_errors() {
         json!([]),
         json!("none"),
     ] {
-        assert_read_the_same(&spec);
+        assert_owned_and_borrowed_parse_alike(&spec);
+    }
+}
+
+const ABOVE_INT32: i64 = 5_000_000_000;
+
+fn with_readiness_probe(probe: Value) -> Value {
+    with_spec(validator("v1"), "probes/readiness", probe)
+}
+
+fn with_probe_port(port: i64) -> Value {
+    with_readiness_probe(json!({ "tcpSocket": { "port": port } }))
+}
+
+#[test]
+fn unparsable_value_gets_exactly_one_error_at_its_field() {
+    let spec = |path: &str, value: Value| with_spec(validator("v1"), path, value);
+    assert!(validate_create(&with_probe_port(11625)).passes());
+
+    #[rustfmt::skip]
+    let cases = [
+        (with_probe_port(ABOVE_INT32), "spec.probes.readiness.tcpSocket.port"),
+        (spec("replicas", json!(1_i64 << 40)), "spec.replicas"),
+        (spec("minAvailable", json!(1_i64 << 40)), "spec.minAvailable"),
+        (spec("terminationGracePeriodSeconds", json!(1e25)), "spec.terminationGracePeriodSeconds"),
+        (spec("podLabels", json!({ "a": 1 })), "spec.podLabels.a"),
+        (spec("tolerations", json!([{ "key": "a" }, { "tolerationSeconds": "1" }])),
+            "spec.tolerations[1].tolerationSeconds"),
+        (spec("storage", json!({ "size": 100 })), "spec.storage.size"),
+        (spec("validatorConfig/knownPeers", json!([1])), "spec.validatorConfig.knownPeers[0]"),
+        (spec("validatorConfig/peersAs", json!("Both")), "spec.validatorConfig.peersAs"),
+        (with_value(validator("v1"), "/spec", &json!("none")), "spec"),
+    ];
+    for (node, field) in cases {
+        let errors = validate_create(&node).errors;
+
+        let at_field = errors.iter().filter(|error| error.field == field);
+        assert_eq!(at_field.count(), 1, "{field}: {errors:?}");
     }
 }
 
 #[test]
-fn what_cannot_be_read_is_refused_by_its_field() {
-    let probe = |port: Value| {
-        with_value(
-            validator("v1"),
-            "/spec/probes",
-            &json!({ "readiness": { "tcpSocket": { "port": port } } }),
-        )
-    };
-    let spec = |field: &str, value: Value| with_value(validator("v1"), &format!("/spec/{field}"), &value);
-    for (node, field) in [
-        (probe(json!(5_000_000_000_i64)), "spec.probes.readiness.tcpSocket.port"),
-        (spec("replicas", json!(1_i64 << 40)), "spec.replicas"),
-        (spec("minAvailable", json!(1_i64 << 40)), "spec.minAvailable"),
-        (
-            spec("terminationGracePeriodSeconds", json!(1e25)),
-            "spec.terminationGracePeriodSeconds",
-        ),
-        (spec("podLabels", json!({ "a": 1 })), "spec.podLabels.a"),
-        (
-            spec("tolerations", json!([{ "key": "a" }, { "tolerationSeconds": "1" }])),
-            "spec.tolerations[1].tolerationSeconds",
-        ),
-        (spec("storage", json!({ "size": 100 })), "spec.storage.size"),
-        (
-            spec("validatorConfig/knownPeers", json!([1])),
-            "spec.validatorConfig.knownPeers[0]",
-        ),
-        (
-            spec("validatorConfig/peersAs", json!("Both")),
-            "spec.validatorConfig.peersAs",
-        ),
-        (with_value(validator("v1"), "/spec", &json!("none")), "spec"),
-    ] {
-        let errors = judge(&node).errors;
-        assert!(errors.iter().any(|error| error.field == field), "{field}: {errors:?}");
-        let same = errors.iter().filter(|error| error.field == field).count();
-        assert_eq!(same, 1, "{field}: {errors:?}");
-    }
-    assert!(judge(&probe(json!(11625))).passes());
-    let refused_by_schema = |node| after_schema(node).is_none();
-    assert!(refused_by_schema(probe(json!(5_000_000_000_i64))) && refused_by_schema(probe(json!(0))));
-    let readiness = |settings: Value| spec("probes", json!({ "readiness": settings }));
-    for (settings, is_taken) in [
+fn schema_refuses_probe_numbers_that_are_out_of_range() {
+    for (probe, is_accepted) in [
+        (json!({ "tcpSocket": { "port": ABOVE_INT32 } }), false),
+        (json!({ "tcpSocket": { "port": 0 } }), false),
         (json!({ "grpc": { "port": 1 } }), true),
         (json!({ "grpc": { "port": 0 } }), false),
         (json!({ "grpc": { "port": 65_536 } }), false),
@@ -224,19 +218,19 @@ fn what_cannot_be_read_is_refused_by_its_field() {
         (json!({ "periodSeconds": -1 }), false),
         (json!({ "failureThreshold": -1 }), false),
     ] {
-        assert_eq!(!refused_by_schema(readiness(settings.clone())), is_taken, "{settings}");
+        let node = with_readiness_probe(probe.clone());
+
+        assert_eq!(after_schema(node).is_some(), is_accepted, "{probe}");
     }
 }
 
 #[test]
-fn one_that_could_not_be_read_before_is_not_locked_in() {
-    let old = with_value(
-        validator("v1"),
-        "/spec/probes",
-        &json!({ "readiness": { "tcpSocket": { "port": 5_000_000_000_i64 } } }),
-    );
-    let new = with_value(old.clone(), "/spec/version", &json!("26.0.2"));
-    let verdict = validate(&new, Some(&old), &NoContext);
+fn stored_unparsable_node_can_still_be_updated_with_a_warning() {
+    let old = with_probe_port(ABOVE_INT32);
+    let new = with_spec(old.clone(), "version", "26.0.2");
+
+    let verdict = validate_update(&new, &old);
+
     assert!(verdict.passes(), "{verdict:?}");
     assert!(
         verdict
@@ -245,7 +239,12 @@ fn one_that_could_not_be_read_before_is_not_locked_in() {
             .any(|warning| warning.contains("tcpSocket.port")),
         "{verdict:?}"
     );
-    let worse = with_value(new, "/spec/replicas", &json!(1_i64 << 40));
-    let errors = validate(&worse, Some(&validator("v1")), &NoContext).errors;
-    assert!(!errors.is_empty());
+}
+
+#[test]
+fn update_that_makes_a_node_unparsable_is_refused() {
+    let new = with_spec(with_probe_port(ABOVE_INT32), "version", "26.0.2");
+    let new = with_spec(new, "replicas", 1_i64 << 40);
+
+    assert!(!validate_update(&new, &validator("v1")).errors.is_empty());
 }

@@ -76,41 +76,41 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::admission::fixtures::{Known, validate, validator, with_value};
+    use crate::admission::fixtures::{Known, validate, validator, with_config, with_spec};
 
-    fn node(name: &str, (network, id): (&str, Option<&str>)) -> Value {
-        let node = with_value(validator(name), "/spec/network", &json!(network));
-        let annotations = id.map(|id| json!({ NETWORK_ID: id }));
-        with_value(node, "/spec/podAnnotations", &json!(annotations))
+    /// Returns a validator with this passphrase and network ID.
+    fn node(name: &str, (passphrase, id): (&str, Option<&str>)) -> Value {
+        let node = with_spec(validator(name), "network", passphrase);
+        with_spec(node, "podAnnotations", id.map(|id| json!({ NETWORK_ID: id })))
     }
 
     #[test]
-    fn a_second_network_neither_replaces_nor_joins_the_first() {
-        for (first, second, passes) in [
-            (("A ; 1", Some("a")), ("A ; 1", Some("a")), true),
-            (("A ; 1", Some("a")), ("A ; 1", None), true),
-            (("A ; 1", None), ("A ; 1", None), true),
-            (("A ; 1", Some("a")), ("B ; 2", Some("b")), false),
-            (("A ; 1", Some("a")), ("A ; 1", Some("b")), false),
-            (("A ; 1", None), ("B ; 2", Some("b")), false),
-            (("A ; 1", None), ("A ; 1", Some("b")), false),
-        ] {
+    fn validator_of_a_second_network_can_neither_replace_nor_join_the_first() {
+        let cases = [
+            ("same network", ("A ; 1", Some("a")), ("A ; 1", Some("a")), true),
+            ("ID removed", ("A ; 1", Some("a")), ("A ; 1", None), true),
+            ("no IDs", ("A ; 1", None), ("A ; 1", None), true),
+            ("another network", ("A ; 1", Some("a")), ("B ; 2", Some("b")), false),
+            ("only the ID differs", ("A ; 1", Some("a")), ("A ; 1", Some("b")), false),
+            ("first has no ID", ("A ; 1", None), ("B ; 2", Some("b")), false),
+            ("ID added", ("A ; 1", None), ("A ; 1", Some("b")), false),
+        ];
+        for (case, first, second, is_allowed) in cases {
             let stored = node("v1", first);
-            let known = Known(vec![stored.clone()]);
-            for verdict in [
-                validate(&node("v1", second), Some(&stored), &known),
-                validate(&node("v5", second), None, &known),
-            ] {
-                let warns = verdict.errors.iter().map(|error| error.message.ends_with(ADVICE));
-                let expected = if passes { vec![] } else { vec![true] };
-                assert_eq!(warns.collect::<Vec<_>>(), expected, "{first:?} {second:?}");
+            let context = Known(vec![stored.clone()]);
+            let on_own_list = with_config(node("v5", second), "knownPeersRef/name", "own");
+
+            let replacing = validate(&node("v1", second), Some(&stored), &context);
+            let joining = validate(&node("v5", second), None, &context);
+
+            for errors in [replacing.errors, joining.errors] {
+                assert_eq!(errors.len(), usize::from(!is_allowed), "{case}: {errors:?}");
+                assert!(
+                    errors.iter().all(|error| error.message.ends_with(ADVICE)),
+                    "{case}: {errors:?}"
+                );
             }
-            let apart = with_value(
-                node("v5", second),
-                "/spec/validatorConfig/knownPeersRef/name",
-                &json!("own"),
-            );
-            assert!(validate(&apart, None, &known).passes());
+            assert!(validate(&on_own_list, None, &context).passes(), "{case}");
         }
     }
 }

@@ -107,46 +107,52 @@ fn keys_of_others(node: &Json<'_>, context: &dyn Context, state: State) -> Vec<T
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::admission::fixtures::{Known, validate, validator, with_value};
+    use crate::admission::fixtures::{Known, validate, validator, with_config, with_spec, with_value};
 
-    const FAST: &str = "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING = true";
-    const HIGH: &str = "TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE=true";
+    const FAST_TIME: &str = "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING = true";
+    const HIGH_LIMITS: &str = "TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE=true";
+    const NORMAL_LIMITS: &str = "TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE=false";
 
-    fn node(name: &str, core_config: &str, has_run: bool) -> Value {
-        let node = with_value(validator(name), "/spec/network", &json!("Orchard ; 2026"));
-        let node = with_value(node, "/spec/validatorConfig/coreConfig", &json!(core_config));
-        with_value(node, "/status/peers/publicKey", &json!(has_run.then_some("G")))
+    fn node(name: &str, core_config: &str, has_started: bool) -> Value {
+        let node = with_spec(validator(name), "network", "Orchard ; 2026");
+        let node = with_config(node, "coreConfig", core_config);
+        with_value(node, "/status/peers/publicKey", &json!(has_started.then_some("G")))
     }
 
     #[test]
-    fn the_keys_agree_and_never_change_once_a_network_has_begun() {
-        for (new, old, other, passes) in [
-            (FAST, None, None, true),
-            (FAST, None, Some((FAST, true)), true),
-            (FAST, None, Some((FAST, false)), true),
-            (FAST, None, Some(("", false)), false),
-            ("", None, Some((HIGH, false)), false),
-            // A group that has not run changes one validator at a time.
-            (FAST, Some(("", false)), Some(("", false)), true),
-            (FAST, None, Some(("", true)), false),
-            ("", None, Some((HIGH, true)), false),
-            (HIGH, Some(("", false)), None, true),
-            (HIGH, Some(("", true)), None, false),
-            ("", Some((FAST, true)), Some((FAST, true)), false),
-            (
-                "TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE=false",
-                Some(("", true)),
-                None,
-                true,
-            ),
-            // One that differs already stays editable, and can come to agree.
-            (FAST, Some((FAST, true)), Some(("", true)), true),
-            ("", Some((FAST, true)), Some(("", true)), true),
-        ] {
-            let others = Known(Vec::from_iter(other.map(|(text, has_run)| node("b", text, has_run))));
-            let stored = old.map(|(text, has_run)| node("a", text, has_run));
-            let verdict = validate(&node("a", new, false), stored.as_ref(), &others);
-            assert_eq!(verdict.passes(), passes, "{new} {old:?} {other:?}: {verdict:?}");
+    fn testing_keys_must_agree_and_cannot_change_once_network_has_started() {
+        let started = |core_config: &'static str| Some((core_config, true));
+        let not_started = |core_config: &'static str| Some((core_config, false));
+
+        // The columns are the requested `coreConfig`, the stored validator, and another validator in its group.
+        #[rustfmt::skip]
+        let cases = [
+            ("first validator", FAST_TIME, None, None, true),
+            ("matches started group", FAST_TIME, None, started(FAST_TIME), true),
+            ("matches new group", FAST_TIME, None, not_started(FAST_TIME), true),
+            ("differs from new group", FAST_TIME, None, not_started(""), false),
+            ("lacks key of new group", "", None, not_started(HIGH_LIMITS), false),
+            ("new group changes one by one", FAST_TIME, not_started(""), not_started(""), true),
+            ("differs from started group", FAST_TIME, None, started(""), false),
+            ("lacks key of started group", "", None, started(HIGH_LIMITS), false),
+            ("change before the start", HIGH_LIMITS, not_started(""), None, true),
+            ("change after the start", HIGH_LIMITS, started(""), None, false),
+            ("key removed after the start", "", started(FAST_TIME), started(FAST_TIME), false),
+            ("default written out", NORMAL_LIMITS, started(""), None, true),
+            ("already differs", FAST_TIME, started(FAST_TIME), started(""), true),
+            ("changes to agree", "", started(FAST_TIME), started(""), true),
+        ];
+        for (case, requested, stored, other, is_allowed) in cases {
+            let stored = stored.map(|(core_config, has_started)| node("a", core_config, has_started));
+            let other = other.map(|(core_config, has_started)| node("b", core_config, has_started));
+
+            let verdict = validate(
+                &node("a", requested, false),
+                stored.as_ref(),
+                &Known(Vec::from_iter(other)),
+            );
+
+            assert_eq!(verdict.passes(), is_allowed, "{case}: {verdict:?}");
         }
     }
 }

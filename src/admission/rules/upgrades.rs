@@ -176,87 +176,97 @@ mod tests {
     use serde_json::{Value, json};
 
     use crate::admission::context::{Context, NoContext, OnceComplete};
-    use crate::admission::fixtures::{horizon, validate, validator, with_value};
+    use crate::admission::fixtures::{
+        NO_ERRORS, assert_only_warning, horizon, validate, validate_create, validator, with_spec, with_value,
+    };
     use crate::crd::{Network, StellarNode};
 
-    fn voter(network: &str, upgrades: &Value) -> Value {
+    const PRIVATE: &str = "A b";
+
+    fn validator_voting_for(network: &str, upgrades: &Value) -> Value {
         let node = with_value(validator("a"), "/spec/network", &json!(network));
         with_value(node, "/spec/validatorConfig/upgrades", upgrades)
     }
 
-    fn refused(node: &Value, old: Option<&Value>) -> Vec<String> {
+    /// Returns the refused fields, without the prefix `spec.validatorConfig.upgrades`.
+    fn refused_fields(node: &Value, old: Option<&Value>) -> Vec<String> {
         let errors = validate(node, old, &NoContext).errors.into_iter();
         errors.map(|error| error.field.replace(super::FIELD, "")).collect()
     }
 
     #[test]
-    fn a_public_network_needs_explicit_values_and_a_time() {
-        let (time, key) = ("2027-01-20T18:00:00+01:00", format!("{}==", "A".repeat(86)));
-        for (network, upgrades, fields) in [
-            (
-                "A b",
-                json!({ "protocolVersion": "Newest", "baseFee": 200, "sorobanSettingsKey": key }),
-                &[][..],
-            ),
-            ("mainnet", json!({ "protocolVersion": 28, "time": time }), &[]),
-            ("mainnet", json!({}), &[]),
-            (
-                "testnet",
-                json!({ "protocolVersion": "Newest" }),
-                &[".protocolVersion", ".time"],
-            ),
-            ("A b", json!({ "protocolVersion": "27.1.0" }), &[".protocolVersion"]),
-            ("A b", json!({ "sorobanSettingsKey": "AAAA" }), &[".sorobanSettingsKey"]),
-            ("A b", json!({ "time": "tomorrow" }), &[".time"]),
-            ("A b", json!("yes"), &[""]),
-        ] {
-            assert_eq!(refused(&voter(network, &upgrades), None), fields, "{upgrades}");
+    fn upgrades_must_be_well_formed_and_explicit_on_a_public_network() {
+        let time = "2027-01-20T18:00:00+01:00";
+        let key = format!("{}==", "A".repeat(86));
+
+        #[rustfmt::skip]
+        let cases = [
+            ("private network", PRIVATE,
+                json!({ "protocolVersion": "Newest", "baseFee": 200, "sorobanSettingsKey": key }), &[][..]),
+            ("public network", "mainnet", json!({ "protocolVersion": 28, "time": time }), &[]),
+            ("nothing requested", "mainnet", json!({}), &[]),
+            ("Newest without a time", "testnet", json!({ "protocolVersion": "Newest" }),
+                &[".protocolVersion", ".time"]),
+            ("release as protocol", PRIVATE, json!({ "protocolVersion": "27.1.0" }), &[".protocolVersion"]),
+            ("short key", PRIVATE, json!({ "sorobanSettingsKey": "AAAA" }), &[".sorobanSettingsKey"]),
+            ("invalid time", PRIVATE, json!({ "time": "tomorrow" }), &[".time"]),
+            ("not a map", PRIVATE, json!("yes"), &[""]),
+        ];
+        for (case, network, upgrades, fields) in cases {
+            let node = validator_voting_for(network, &upgrades);
+
+            assert_eq!(refused_fields(&node, None), fields, "{case}");
         }
     }
 
     #[test]
-    fn a_vote_that_cannot_happen_is_warned_of() {
-        let (past, future) = ("2025-06-01T17:00:00Z", "2999-01-20T17:00:00Z");
-        for (network, upgrades, words) in [
-            (
-                "testnet",
-                json!({ "maxTxSetSize": 200, "time": past }),
-                Some("has passed"),
-            ),
-            ("testnet", json!({ "protocolVersion": 26, "time": future }), None),
-            ("A b", json!({ "maxTxSetSize": 200, "time": past }), None),
-            (
-                "testnet",
-                json!({ "protocolVersion": 27, "time": future }),
-                Some("protocol 26 and cannot vote for protocol 27"),
-            ),
-            (
-                "A b",
-                json!({ "protocolVersion": 270 }),
-                Some("cannot vote for protocol 270"),
-            ),
-            ("A b", json!({ "protocolVersion": "Newest" }), None),
-        ] {
-            let mut warnings = validate(&voter(network, &upgrades), None, &NoContext).warnings;
+    fn upgrade_gets_warning_when_its_time_has_passed_or_release_is_too_old() {
+        let past = "2025-06-01T17:00:00Z";
+        let future = "2999-01-20T17:00:00Z";
+
+        // The validator runs release 26.
+        #[rustfmt::skip]
+        let cases = [
+            ("past time", "testnet", json!({ "maxTxSetSize": 200, "time": past }), Some("has passed")),
+            ("future time", "testnet", json!({ "protocolVersion": 26, "time": future }), None),
+            ("past time on a private network", PRIVATE, json!({ "maxTxSetSize": 200, "time": past }), None),
+            ("next protocol", "testnet", json!({ "protocolVersion": 27, "time": future }),
+                Some("protocol 26 and cannot vote for protocol 27")),
+            ("mistyped protocol", PRIVATE, json!({ "protocolVersion": 270 }), Some("cannot vote for protocol 270")),
+            ("Newest", PRIVATE, json!({ "protocolVersion": "Newest" }), None),
+        ];
+        for (case, network, upgrades, expected) in cases {
+            let mut warnings = validate_create(&validator_voting_for(network, &upgrades)).warnings;
+
             warnings.retain(|warning| warning.starts_with(super::FIELD));
-            assert_eq!(warnings.len(), usize::from(words.is_some()), "{upgrades}");
-            assert!(warnings.concat().contains(words.unwrap_or_default()), "{warnings:?}");
+            assert_only_warning(case, &warnings, expected);
         }
     }
 
     #[test]
-    fn a_vote_can_be_taken_back_and_a_ledger_cannot() {
-        let asking = |protocol: u32| voter("A b", &json!({ "protocolVersion": protocol }));
-        let at_27 = |node| with_value(node, "/status/ledger/protocolVersion", &json!(27));
-        assert_eq!(refused(&asking(26), Some(&at_27(asking(27)))), [".protocolVersion"]);
-        assert_eq!(refused(&asking(27), Some(&at_27(asking(28)))), [""; 0]);
-        assert_eq!(refused(&asking(26), Some(&at_27(asking(26)))), [""; 0]);
+    fn requested_protocol_cannot_be_lowered_below_that_of_the_ledger() {
+        let requesting = |protocol: u32| validator_voting_for(PRIVATE, &json!({ "protocolVersion": protocol }));
+        let change_at_ledger_27 = |old: u32, new: u32| {
+            let stored = with_value(requesting(old), "/status/ledger/protocolVersion", &json!(27));
+            refused_fields(&requesting(new), Some(&stored))
+        };
+
+        assert_eq!(change_at_ledger_27(27, 26), [".protocolVersion"]);
+        assert_eq!(
+            change_at_ledger_27(28, 27),
+            NO_ERRORS,
+            "a pending vote can be withdrawn"
+        );
+        assert_eq!(
+            change_at_ledger_27(26, 26),
+            NO_ERRORS,
+            "an unchanged value is tolerated"
+        );
     }
 
-    /// The ledger of testnet has protocol 27.
-    struct At27;
+    struct TestnetAtProtocol27;
 
-    impl Context for At27 {
+    impl Context for TestnetAtProtocol27 {
         fn node(&self, _namespace: &str, _name: &str) -> Option<StellarNode> {
             None
         }
@@ -269,26 +279,25 @@ mod tests {
     }
 
     #[test]
-    fn a_release_below_the_ledger_is_warned_of_with_both_protocols() {
+    fn release_older_than_ledger_protocol_gets_warning_with_both_protocols() {
         let context = OnceComplete::new();
-        context.complete(At27.into());
+        context.complete(TestnetAtProtocol27.into());
+
         for node in [validator("a"), horizon()] {
-            for (version, network, warned) in [
+            for (version, network, is_warned) in [
                 ("23.0.4", "testnet", true),
                 ("27.0.0", "testnet", false),
                 ("latest", "testnet", false),
                 ("23.0.4", "futurenet", false),
             ] {
-                let node = with_value(node.clone(), "/spec/version", &json!(version));
-                let warnings = validate(&with_value(node, "/spec/network", &json!(network)), None, &context)
-                    .warnings
-                    .concat();
-                let words = "supports only protocol 23, but the network already uses protocol 27";
-                assert_eq!(
-                    (warnings.contains(words), warnings.contains("cannot follow")),
-                    (warned, warned),
-                    "{warnings}"
-                );
+                let node = with_spec(with_version(&node, version), "network", network);
+
+                let warnings = validate(&node, None, &context).warnings.concat();
+
+                let protocols = "supports only protocol 23, but the network already uses protocol 27";
+                for text in [protocols, "cannot follow"] {
+                    assert_eq!(warnings.contains(text), is_warned, "{version} on {network}: {warnings}");
+                }
             }
         }
     }
@@ -303,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_cannot_drop_support_for_the_protocol_of_the_ledger() {
+    fn update_cannot_drop_support_for_the_protocol_of_the_ledger() {
         for node in node_of_each_type() {
             for (old_version, new_version, is_refused) in [
                 ("27.1.0", "26.0.1", true),
@@ -321,7 +330,7 @@ mod tests {
                 ("27.1.0", "2.32.0", false),
             ] {
                 let old = with_version(&node, old_version);
-                let errors = validate(&with_version(&node, new_version), Some(&old), &At27).errors;
+                let errors = validate(&with_version(&node, new_version), Some(&old), &TestnetAtProtocol27).errors;
 
                 assert_eq!(
                     errors.len(),
@@ -330,8 +339,8 @@ mod tests {
                 );
                 for error in errors {
                     assert_eq!(error.field, "spec.version");
-                    for words in ["only protocol 26", "upgraded to protocol 27", old_version] {
-                        assert!(error.message.contains(words), "{error}");
+                    for expected in ["only protocol 26", "upgraded to protocol 27", old_version] {
+                        assert!(error.message.contains(expected), "{error}");
                     }
                 }
             }
@@ -339,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn an_uncertain_downgrade_is_not_refused() {
+    fn downgrade_is_allowed_when_suspended_image_changes_or_protocol_is_unknown() {
         for node in node_of_each_type() {
             for (field, old_value, new_value, is_refused) in [
                 ("/spec/suspended", json!(false), json!(false), true),
@@ -356,7 +365,7 @@ mod tests {
                 let old = with_value(with_version(&node, "30.0.0"), field, &old_value);
                 let new = with_value(with_version(&node, "26.0.1"), field, &new_value);
 
-                let errors = validate(&new, Some(&old), &At27).errors;
+                let errors = validate(&new, Some(&old), &TestnetAtProtocol27).errors;
 
                 assert_eq!(errors.len(), usize::from(is_refused), "{old} to {new}: {errors:?}");
             }
@@ -364,15 +373,18 @@ mod tests {
     }
 
     #[test]
-    fn the_stored_status_refuses_a_downgrade_without_the_caches() {
+    fn downgrade_is_refused_from_stored_status_when_caches_are_empty() {
         let node = with_value(validator("a"), "/status/ledger/protocolVersion", &json!(27));
         let too_old = with_version(&node, "26.0.1");
 
         assert_eq!(
-            refused(&too_old, Some(&with_version(&node, "27.1.0"))),
+            refused_fields(&too_old, Some(&with_version(&node, "27.1.0"))),
             ["spec.version"]
         );
-        assert!(validate(&too_old, None, &At27).passes(), "only an update is refused");
+        assert!(
+            validate(&too_old, None, &TestnetAtProtocol27).passes(),
+            "only an update is refused"
+        );
     }
 
     /// Every network has this protocol.
@@ -391,19 +403,21 @@ mod tests {
     }
 
     #[test]
-    fn an_rpc_two_releases_ahead_of_a_private_ledger_gets_a_warning() {
+    fn rpc_two_releases_ahead_of_a_private_ledger_gets_a_warning() {
         let [validator, horizon, rpc] = node_of_each_type();
         for (node, network, protocol, is_warned) in [
-            (&rpc, "A b", 25, true),
-            (&rpc, "A b", 26, false),
-            (&rpc, "A b", 0, false),
-            (&rpc, "A b", u32::MAX, false),
+            (&rpc, PRIVATE, 25, true),
+            (&rpc, PRIVATE, 26, false),
+            (&rpc, PRIVATE, 0, false),
+            (&rpc, PRIVATE, u32::MAX, false),
             (&rpc, "testnet", 25, false),
-            (&horizon, "A b", 25, false),
-            (&validator, "A b", 25, false),
+            (&horizon, PRIVATE, 25, false),
+            (&validator, PRIVATE, 25, false),
         ] {
             let node = with_value(with_version(node, "27.0.0"), "/spec/network", &json!(network));
+
             let warnings = validate(&node, None, &AtProtocol(protocol)).warnings.concat();
+
             assert_eq!(warnings.contains("cannot simulate"), is_warned, "{node} {protocol}");
         }
     }

@@ -34,17 +34,21 @@ mod tests {
     use super::problem;
 
     #[test]
-    fn urls_of_http_servers() {
-        for text in [
+    fn valid_http_url_has_no_problem() {
+        for url in [
             "http://core:11626",
             "https://a.b/c?d=e",
             "http://[::1]:80/",
             "http://10.0.0.1",
             "HTTP://core",
         ] {
-            assert_eq!(problem(text), None, "{text}");
+            assert_eq!(problem(url), None, "{url}");
         }
-        for text in [
+    }
+
+    #[test]
+    fn invalid_http_url_gets_a_message_with_an_example() {
+        for url in [
             "core:11626",
             "ftp://core",
             "http://",
@@ -60,10 +64,9 @@ mod tests {
             "//core",
             "",
         ] {
-            assert!(
-                problem(text).is_some_and(|said| said.contains("use a URL such as")),
-                "{text}"
-            );
+            let message = problem(url).expect(url);
+
+            assert!(message.contains("use a URL such as"), "{url}: {message}");
         }
     }
 }

@@ -6,6 +6,8 @@
 mod affinity;
 mod container;
 #[cfg(test)]
+mod fixtures;
+#[cfg(test)]
 mod refused_settings_tests;
 pub(crate) mod scheduling;
 #[cfg(test)]

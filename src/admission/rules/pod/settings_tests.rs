@@ -1,29 +1,13 @@
-//! Pod settings: valid, reserved and risky ones.
+//! Tests the pod settings of a StellarNode that are valid, reserved for the operator, or risky.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, validate, validator, with_value};
+use super::fixtures::{sidecar, validate_with};
+use crate::admission::fixtures::{assert_only_warning, error_fields, horizon, rpc, validator, with_config, with_spec};
 use crate::admission::verdict::Verdict;
 
-pub(super) fn rpc() -> Value {
-    let spec = json!({ "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4", "sorobanConfig": {} });
-    with_value(horizon(), "/spec", &spec)
-}
-
-pub(super) fn judged(node: Value, field: &str, value: &Value) -> Verdict {
-    validate(&with_value(node, &format!("/spec/{field}"), value), None, &NoContext)
-}
-
-pub(super) fn sidecar(more: &Value) -> Value {
-    let restricted = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
-    let mut sidecar = json!({ "name": "exporter", "image": "exporter:1", "securityContext": restricted });
-    json_patch::merge(&mut sidecar, more);
-    json!([sidecar])
-}
-
 #[test]
-fn what_is_fine_passes_in_silence() {
+fn valid_pod_settings_get_no_error_or_warning() {
     let affinity = json!({ "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": {
         "nodeSelectorTerms": [{ "matchExpressions": [{ "key": "a", "operator": "Exists" }] }],
     } } });
@@ -31,228 +15,161 @@ fn what_is_fine_passes_in_silence() {
         "maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": { "matchLabels": { "app.kubernetes.io/name": "stellar-node" } },
     }]);
-    let env = json!([{ "name": "A", "value": "1" }, { "name": "B", "valueFrom": { "secretKeyRef": { "name": "s", "key": "k" } } }]);
+    let env = json!([
+        { "name": "A", "value": "1" },
+        { "name": "B", "valueFrom": { "secretKeyRef": { "name": "s", "key": "k" } } },
+    ]);
     let sidecars = sidecar(&json!({
         "resources": { "limits": { "cpu": 2, "memory": "1Gi" } },
         "ports": [{ "containerPort": 9100 }, { "containerPort": 11625, "protocol": "UDP" }],
         "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
     }));
-    for node in [validator("v1"), horizon(), rpc()] {
-        for (field, value) in [
-            ("podLabels", json!({ "team": "a", "example.com/tier": "" })),
-            ("podAnnotations", json!({ "a": "b c" })),
-            ("nodeSelector", json!({ "kubernetes.io/arch": "amd64" })),
-            ("tolerations", json!([{ "operator": "Exists" }])),
-            (
-                "tolerations",
-                json!([{ "key": "example.org/core", "value": "a", "effect": "NoExecute", "tolerationSeconds": 60 }]),
-            ),
-            ("podAnnotations", json!({ "Example.org/Scrape": "yes" })),
-            (
-                "resources",
-                json!({ "requests": { "ephemeral-storage": "1Gi", "hugepages-2Mi": "2Mi", "example.org/device": 1 } }),
-            ),
-            ("affinity", json!({})),
-            ("affinity", affinity.clone()),
-            ("topologySpreadConstraints", spread.clone()),
-            ("priorityClassName", json!("system-cluster-critical")),
-            ("imagePullSecrets", json!([{ "name": "a" }, { "name": "b" }])),
-            ("serviceAccountName", json!("node")),
-            ("env", env.clone()),
-            (
-                "probes",
-                json!({ "startup": { "tcpSocket": { "port": 1 }, "failureThreshold": 99 } }),
-            ),
-            ("probes", json!({ "liveness": { "tcpSocket": { "port": 1 } } })),
-            ("sidecars", sidecars.clone()),
-            (
-                "storage",
-                json!({ "mode": "PersistentVolume", "annotations": { "a": "b" } }),
-            ),
-        ] {
-            let verdict = judged(node.clone(), field, &value);
-            assert_eq!(
-                verdict,
-                Verdict::default(),
-                "{} {field} {value}",
-                node["spec"]["nodeType"]
-            );
+
+    #[rustfmt::skip]
+    let cases = [
+        ("podLabels", json!({ "team": "a", "example.com/tier": "" })),
+        ("podAnnotations", json!({ "a": "b c" })),
+        ("nodeSelector", json!({ "kubernetes.io/arch": "amd64" })),
+        ("tolerations", json!([{ "operator": "Exists" }])),
+        ("tolerations",
+            json!([{ "key": "example.org/core", "value": "a", "effect": "NoExecute", "tolerationSeconds": 60 }])),
+        ("podAnnotations", json!({ "Example.org/Scrape": "yes" })),
+        ("resources",
+            json!({ "requests": { "ephemeral-storage": "1Gi", "hugepages-2Mi": "2Mi", "example.org/device": 1 } })),
+        ("affinity", json!({})),
+        ("affinity", affinity),
+        ("topologySpreadConstraints", spread),
+        ("priorityClassName", json!("system-cluster-critical")),
+        ("imagePullSecrets", json!([{ "name": "a" }, { "name": "b" }])),
+        ("serviceAccountName", json!("node")),
+        ("env", env),
+        ("probes", json!({ "startup": { "tcpSocket": { "port": 1 }, "failureThreshold": 99 } })),
+        ("probes", json!({ "liveness": { "tcpSocket": { "port": 1 } } })),
+        ("sidecars", sidecars),
+        ("storage", json!({ "mode": "PersistentVolume", "annotations": { "a": "b" } })),
+    ];
+    for (path, value) in cases {
+        for node in [validator("v1"), horizon(), rpc()] {
+            let verdict = validate_with(&node, path, &value);
+
+            let node_type = &node["spec"]["nodeType"];
+            assert_eq!(verdict, Verdict::default(), "{node_type} with {path}: {value}");
         }
     }
-    let database = json!({ "secretKeyRef": { "name": "db", "key": "url" } });
-    let more = with_value(validator("v1"), "/spec/validatorConfig/peersAs", &json!("Preferred"));
-    assert_eq!(judged(more, "validatorConfig/database", &database), Verdict::default());
 }
 
 #[test]
-fn what_the_operator_needs_stays_its_own() {
-    let (v, h, r) = (validator("v1"), horizon(), rpc());
+fn validator_with_database_and_preferred_peers_gets_no_error_or_warning() {
+    let node = with_config(validator("v1"), "peersAs", "Preferred");
+    let database = json!({ "secretKeyRef": { "name": "db", "key": "url" } });
+
+    assert_eq!(
+        validate_with(&node, "validatorConfig/database", &database),
+        Verdict::default()
+    );
+}
+
+#[test]
+fn labels_variables_names_and_ports_of_the_operator_are_refused() {
+    let [validator, horizon, rpc] = [validator("v1"), horizon(), rpc()];
     let port = |number: u16| sidecar(&json!({ "ports": [{ "containerPort": number }] }));
     let port_field = "spec.sidecars[0].ports[0].containerPort";
-    for (node, field, value, refused, words) in [
-        (
-            &v,
-            "podLabels",
-            json!({ "app.kubernetes.io/name": "a" }),
-            "spec.podLabels[app.kubernetes.io/name]",
-            "use another",
-        ),
-        (
-            &h,
-            "podLabels",
-            json!({ "app.kubernetes.io/managed-by": "a" }),
-            "spec.podLabels[app.kubernetes.io/managed-by]",
-            "use another",
-        ),
-        (
-            &v,
-            "podLabels",
-            json!({ "stellar.org/member": "a" }),
-            "spec.podLabels[stellar.org/member]",
-            "use another",
-        ),
-        (
-            &h,
-            "env",
-            json!([{ "name": "PORT", "value": "1" }]),
-            "spec.env[0].name",
-            "remove it",
-        ),
-        (
-            &h,
-            "env",
-            json!([{ "name": "INGEST", "value": "1" }]),
-            "spec.env[0].name",
-            "spec.horizonConfig.enableIngest",
-        ),
-        (
-            &r,
-            "env",
-            json!([{ "name": "HISTORY_ARCHIVE_URLS", "value": "1" }]),
-            "spec.env[0].name",
-            "spec.sorobanConfig.historyArchiveUrls",
-        ),
-        (
-            &v,
-            "sidecars",
-            sidecar(&json!({ "name": "health" })),
-            "spec.sidecars[0].name",
-            "use another",
-        ),
-        (
-            &v,
-            "sidecars",
-            sidecar(&json!({ "name": "core" })),
-            "spec.sidecars[0].name",
-            "use another",
-        ),
-        (
-            &h,
-            "sidecars",
-            sidecar(&json!({ "name": "horizon" })),
-            "spec.sidecars[0].name",
-            "use another",
-        ),
-        (
-            &r,
-            "sidecars",
-            sidecar(&json!({ "name": "stellar-rpc" })),
-            "spec.sidecars[0].name",
-            "use another",
-        ),
-        (&v, "sidecars", port(11625), port_field, "the peer port"),
-        (&v, "sidecars", port(11626), port_field, "HTTP port"),
-        (&v, "sidecars", port(11628), port_field, "\"health\""),
-        (&h, "sidecars", port(8000), port_field, "the API"),
-        (&r, "sidecars", port(6061), port_field, "the admin port"),
-        (&r, "sidecars", port(11626), port_field, "HTTP port"),
-    ] {
-        let verdict = judged(node.clone(), field, &value);
-        assert_eq!(verdict.errors.len(), 1, "{field} {value}: {verdict:?}");
-        assert_eq!(verdict.errors[0].field, refused, "{verdict:?}");
-        assert!(verdict.errors[0].message.contains(words), "{words}: {verdict:?}");
+
+    #[rustfmt::skip]
+    let cases = [
+        ("name label", &validator, "podLabels", json!({ "app.kubernetes.io/name": "a" }),
+            "spec.podLabels[app.kubernetes.io/name]", "use another"),
+        ("managed-by label", &horizon, "podLabels", json!({ "app.kubernetes.io/managed-by": "a" }),
+            "spec.podLabels[app.kubernetes.io/managed-by]", "use another"),
+        ("label in stellar.org", &validator, "podLabels", json!({ "stellar.org/member": "a" }),
+            "spec.podLabels[stellar.org/member]", "use another"),
+        ("Horizon's port variable", &horizon, "env", json!([{ "name": "PORT", "value": "1" }]), "spec.env[0].name",
+            "remove it"),
+        ("Horizon's ingestion variable", &horizon, "env", json!([{ "name": "INGEST", "value": "1" }]),
+            "spec.env[0].name", "spec.horizonConfig.enableIngest"),
+        ("RPC's archive variable", &rpc, "env", json!([{ "name": "HISTORY_ARCHIVE_URLS", "value": "1" }]),
+            "spec.env[0].name", "spec.sorobanConfig.historyArchiveUrls"),
+        ("health container", &validator, "sidecars", sidecar(&json!({ "name": "health" })), "spec.sidecars[0].name",
+            "use another"),
+        ("core container", &validator, "sidecars", sidecar(&json!({ "name": "core" })), "spec.sidecars[0].name",
+            "use another"),
+        ("Horizon container", &horizon, "sidecars", sidecar(&json!({ "name": "horizon" })), "spec.sidecars[0].name",
+            "use another"),
+        ("RPC container", &rpc, "sidecars", sidecar(&json!({ "name": "stellar-rpc" })), "spec.sidecars[0].name",
+            "use another"),
+        ("peer port", &validator, "sidecars", port(11625), port_field, "the peer port"),
+        ("HTTP port", &validator, "sidecars", port(11626), port_field, "HTTP port"),
+        ("health port", &validator, "sidecars", port(11628), port_field, "\"health\""),
+        ("API port", &horizon, "sidecars", port(8000), port_field, "the API"),
+        ("admin port", &rpc, "sidecars", port(6061), port_field, "the admin port"),
+        ("captive core's port", &rpc, "sidecars", port(11626), port_field, "HTTP port"),
+    ];
+    for (case, node, path, value, field, message) in cases {
+        let verdict = validate_with(node, path, &value);
+
+        assert_eq!(error_fields(&verdict), [field], "{case}: {verdict:?}");
+        assert!(verdict.errors[0].message.contains(message), "{case}: {verdict:?}");
     }
-    // With another peerPort, the default peer port is free for a sidecar.
-    let moved = with_value(v, "/spec/validatorConfig/peerPort", &json!(11700));
-    assert!(judged(moved.clone(), "sidecars", &port(11625)).passes());
-    assert!(!judged(moved, "sidecars", &port(11700)).passes());
 }
 
 #[test]
-fn what_is_unwise_is_told() {
-    let (v, h) = (validator("v1"), horizon());
-    let spread = json!([{ "maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule" }]);
-    for (node, field, value, words) in [
-        (
-            &v,
-            "env",
-            json!([{ "name": "KNOWN_PEERS", "value": "a" }]),
-            "spec.validatorConfig.knownPeers",
-        ),
-        (
-            &v,
-            "probes",
-            json!({ "liveness": { "exec": { "command": ["a"] } } }),
-            "depends on consensus",
-        ),
-        (
-            &v,
-            "probes",
-            json!({ "liveness": { "httpGet": { "port": 11628 } } }),
-            "depends on consensus",
-        ),
-        (
-            &v,
-            "probes",
-            json!({ "readiness": { "tcpSocket": { "port": "peer" } } }),
-            "peer lists",
-        ),
-        (
-            &v,
-            "probes",
-            json!({ "startup": { "httpGet": { "port": 11626 } } }),
-            "always fails",
-        ),
-        (
-            &h,
-            "sidecars",
-            sidecar(&json!({ "securityContext": { "capabilities": null } })),
-            "drop: [ALL]",
-        ),
-        (
-            &v,
-            "sidecars",
-            sidecar(&json!({ "readinessProbe": { "tcpSocket": { "port": 1 } } })),
-            "does not vote",
-        ),
-        (
-            &v,
-            "sidecars",
-            sidecar(&json!({ "volumeMounts": [{ "name": "config", "mountPath": "/c" }] })),
-            "seed",
-        ),
-        (&h, "sidecars", sidecar(&json!({ "argz": [] })), "spec.sidecars[0].argz"),
-        (
-            &h,
-            "sidecars",
-            sidecar(&json!({ "ports": [{ "containerPort": 1, "nmae": "a" }] })),
-            "ports[0].nmae",
-        ),
-        (&h, "affinity", json!({ "podAfinity": {} }), "spec.affinity.podAfinity"),
-        (&h, "topologySpreadConstraints", spread, "labelSelector: absent"),
-        (&v, "storage", json!({ "mode": "EmptyDir" }), "loses its ledger"),
-        (
-            &h,
-            "storage",
-            json!({ "mode": "EmptyDir", "storageClass": "a", "retentionPolicy": "Retain" }),
-            "storageClass",
-        ),
-    ] {
-        let verdict = judged(node.clone(), field, &value);
-        assert!(verdict.passes(), "{verdict:?}");
-        assert_eq!(verdict.warnings.len(), 1, "{field} {value}: {verdict:?}");
-        assert!(verdict.warnings[0].contains(words), "{words}: {verdict:?}");
+fn sidecar_may_use_default_peer_port_when_validator_uses_another() {
+    let node = with_config(validator("v1"), "peerPort", 11700);
+
+    for (port, is_allowed) in [(11625, true), (11700, false)] {
+        let sidecars = sidecar(&json!({ "ports": [{ "containerPort": port }] }));
+
+        assert_eq!(
+            validate_with(&node, "sidecars", &sidecars).passes(),
+            is_allowed,
+            "{port}"
+        );
     }
-    let in_pods = with_value(rpc(), "/spec/storage", &json!({ "mode": "EmptyDir" }));
-    assert!(judged(in_pods, "replicas", &json!(3)).passes(), "each has its own");
+}
+
+#[test]
+fn validation_warns_about_risky_pod_settings() {
+    let [validator, horizon] = [validator("v1"), horizon()];
+    let spread = json!([{ "maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule" }]);
+
+    #[rustfmt::skip]
+    let cases = [
+        ("KNOWN_PEERS variable", &validator, "env", json!([{ "name": "KNOWN_PEERS", "value": "a" }]),
+            "spec.validatorConfig.knownPeers"),
+        ("liveness command", &validator, "probes", json!({ "liveness": { "exec": { "command": ["a"] } } }),
+            "depends on consensus"),
+        ("liveness on the health port", &validator, "probes", json!({ "liveness": { "httpGet": { "port": 11628 } } }),
+            "depends on consensus"),
+        ("custom readiness", &validator, "probes", json!({ "readiness": { "tcpSocket": { "port": "peer" } } }),
+            "peer lists"),
+        ("probe on the HTTP port", &validator, "probes", json!({ "startup": { "httpGet": { "port": 11626 } } }),
+            "always fails"),
+        ("sidecar keeps capabilities", &horizon, "sidecars",
+            sidecar(&json!({ "securityContext": { "capabilities": null } })), "drop: [ALL]"),
+        ("sidecar readiness", &validator, "sidecars",
+            sidecar(&json!({ "readinessProbe": { "tcpSocket": { "port": 1 } } })), "does not vote"),
+        ("sidecar mounts the config", &validator, "sidecars",
+            sidecar(&json!({ "volumeMounts": [{ "name": "config", "mountPath": "/c" }] })), "seed"),
+        ("unknown sidecar field", &horizon, "sidecars", sidecar(&json!({ "argz": [] })), "spec.sidecars[0].argz"),
+        ("unknown port field", &horizon, "sidecars",
+            sidecar(&json!({ "ports": [{ "containerPort": 1, "nmae": "a" }] })), "ports[0].nmae"),
+        ("unknown affinity field", &horizon, "affinity", json!({ "podAfinity": {} }), "spec.affinity.podAfinity"),
+        ("spread without selector", &horizon, "topologySpreadConstraints", spread, "labelSelector: absent"),
+        ("ledger in emptyDir", &validator, "storage", json!({ "mode": "EmptyDir" }), "loses its ledger"),
+        ("PVC settings with emptyDir", &horizon, "storage",
+            json!({ "mode": "EmptyDir", "storageClass": "a", "retentionPolicy": "Retain" }), "storageClass"),
+    ];
+    for (case, node, path, value, warning) in cases {
+        let verdict = validate_with(node, path, &value);
+
+        assert!(verdict.passes(), "{case}: {verdict:?}");
+        assert_only_warning(case, &verdict.warnings, Some(warning));
+    }
+}
+
+#[test]
+fn rpc_with_empty_dir_may_have_several_replicas() {
+    let node = with_spec(rpc(), "storage/mode", "EmptyDir");
+
+    assert!(validate_with(&node, "replicas", &json!(3)).passes());
 }

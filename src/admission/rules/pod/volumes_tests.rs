@@ -1,95 +1,127 @@
-//! Tests: which volumes a StellarNode may have, and where it may mount them.
+//! Tests which volumes a StellarNode may have, and where it may mount them.
 
 use serde_json::{Value, json};
 
-use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, validate, validator};
+use crate::admission::fixtures::{NO_ERRORS, error_fields, horizon, validate_create, validator};
 
-/// The fields that are refused in this part of a spec. They are the same for a validator and a server.
-fn refused(part: &Value) -> Vec<String> {
-    let [of_validator, of_server] = [validator("a"), horizon()].map(|mut node| {
-        for (field, value) in part.as_object().unwrap() {
+/// Returns the refused fields of a node with these `spec_fields`, and asserts that a validator and Horizon agree.
+#[track_caller]
+fn refused_fields(spec_fields: &Value) -> Vec<String> {
+    let [for_validator, for_horizon] = [validator("a"), horizon()].map(|mut node| {
+        for (field, value) in spec_fields.as_object().unwrap() {
             node["spec"][field] = value.clone();
         }
-        let errors = validate(&node, None, &NoContext).errors;
-        errors.into_iter().map(|error| error.field).collect::<Vec<_>>()
+        error_fields(&validate_create(&node))
     });
-    assert_eq!(of_validator, of_server);
-    of_server
+    assert_eq!(for_validator, for_horizon, "{spec_fields}");
+    for_horizon
 }
 
 #[test]
-fn a_volume_reaches_no_machine_no_claim_and_no_api_server() {
+fn volume_is_refused_when_invalid_or_able_to_reach_host_pvc_or_api_server() {
     let projected = |source: Value| json!({ "projected": { "sources": [source] } });
     let token = |audience: Value| projected(json!({ "serviceAccountToken": { "path": "t", "audience": audience } }));
     let audience = Some(".projected.sources[0].serviceAccountToken.audience");
     let item = |key: &str, path: &str| json!({ "configMap": { "name": "c", "items": [{ "key": key, "path": path }] } });
+
+    // The last column is the refused field, relative to the volume.
     #[rustfmt::skip]
     let cases = [
-        (json!({ "secret": { "secretName": "s" } }), None),
-        (json!({ "emptyDir": {}, "hostPath": null }), None),
-        (json!({ "csi": { "driver": "secrets-store.csi.k8s.io" } }), None),
-        (item("ca.crt", "certs/.ca"), None),
-        (projected(json!({ "secret": { "name": "s" } })), None),
-        (token(json!("sts.amazonaws.com")), None),
-        (token(Value::Null), audience),
-        (token(json!("https://kubernetes.default.svc")), audience),
-        (json!({ "hostPath": { "path": "/" } }), Some(".hostPath")),
-        (json!({ "persistentVolumeClaim": { "claimName": "data-b-0" } }), Some(".persistentVolumeClaim")),
-        (json!({ "ephemeral": {} }), Some(".ephemeral")),
-        (json!({ "ofTomorrow": {} }), Some(".ofTomorrow")),
-        (projected(json!({ "podCertificate": {} })), Some(".projected.sources[0].podCertificate")),
-        (json!({ "emptyDir": {}, "hostPath": { "path": "/" } }), Some("")),
-        (json!({}), Some("")),
-        (json!({ "secret": { "name": "s" } }), Some(".secret.secretName")),
-        (item("ca.crt", "../ca"), Some(".configMap.items[0].path")),
-        (item("a b", "ca"), Some(".configMap.items[0].key")),
-        (json!({ "name": "config", "emptyDir": {} }), Some(".name")),
-        (json!({ "name": "Keys", "emptyDir": {} }), Some(".name")),
+        ("Secret", json!({ "secret": { "secretName": "s" } }), None),
+        ("null beside a source", json!({ "emptyDir": {}, "hostPath": null }), None),
+        ("CSI", json!({ "csi": { "driver": "secrets-store.csi.k8s.io" } }), None),
+        ("ConfigMap item", item("ca.crt", "certs/.ca"), None),
+        ("projected Secret", projected(json!({ "secret": { "name": "s" } })), None),
+        ("token for AWS", token(json!("sts.amazonaws.com")), None),
+        ("token with default audience", token(Value::Null), audience),
+        ("token for the API server", token(json!("https://kubernetes.default.svc")), audience),
+        ("host path", json!({ "hostPath": { "path": "/" } }), Some(".hostPath")),
+        ("PVC", json!({ "persistentVolumeClaim": { "claimName": "data-b-0" } }), Some(".persistentVolumeClaim")),
+        ("ephemeral PVC", json!({ "ephemeral": {} }), Some(".ephemeral")),
+        ("unknown source", json!({ "ofTomorrow": {} }), Some(".ofTomorrow")),
+        ("pod certificate", projected(json!({ "podCertificate": {} })), Some(".projected.sources[0].podCertificate")),
+        ("two sources", json!({ "emptyDir": {}, "hostPath": { "path": "/" } }), Some("")),
+        ("no source", json!({}), Some("")),
+        ("no Secret name", json!({ "secret": { "name": "s" } }), Some(".secret.secretName")),
+        ("item path with ..", item("ca.crt", "../ca"), Some(".configMap.items[0].path")),
+        ("invalid item key", item("a b", "ca"), Some(".configMap.items[0].key")),
+        ("reserved name", json!({ "name": "config", "emptyDir": {} }), Some(".name")),
+        ("uppercase name", json!({ "name": "Keys", "emptyDir": {} }), Some(".name")),
     ];
-    for (mut volume, field) in cases {
+    for (case, mut volume, field) in cases {
         volume.as_object_mut().unwrap().entry("name").or_insert(json!("a"));
-        let expected = Vec::from_iter(field.map(|field| format!("spec.volumes[0]{field}")));
-        assert_eq!(refused(&json!({ "volumes": [volume] })), expected, "{volume}");
+
+        let fields = refused_fields(&json!({ "volumes": [volume] }));
+
+        let expected = field.map(|field| format!("spec.volumes[0]{field}"));
+        assert_eq!(fields, expected.as_slice(), "{case}");
+    }
+}
+
+/// Returns the refused fields of a node with the emptyDir `a` and this `mount`.
+fn refused_with_mount(mount: &Value) -> Vec<String> {
+    refused_fields(&json!({ "volumes": [{ "name": "a", "emptyDir": {} }], "volumeMounts": [mount] }))
+}
+
+#[test]
+fn mount_path_is_refused_when_it_could_overlap_a_path_of_the_operator() {
+    let refused_at = |path: &str| refused_with_mount(&json!({ "name": "a", "mountPath": path }));
+
+    for path in ["/etc/aws", "/etc/aws/", "/database", "/etc/stellar-keys"] {
+        assert_eq!(refused_at(path), NO_ERRORS, "{path}");
+    }
+    for path in [
+        "/",
+        "/data",
+        "/data/history",
+        "/config/stellar-core.cfg",
+        "/etc",
+        "/tmp/.aws",
+        "//data",
+        "/a/../data",
+        "a",
+    ] {
+        assert_eq!(refused_at(path), ["spec.volumeMounts[0].mountPath"], "{path}");
     }
 }
 
 #[test]
-fn a_mount_hides_nothing_of_the_operator() {
-    let at = |path: &str| json!({ "name": "a", "mountPath": path });
-    let fine = ["/etc/aws", "/etc/aws/", "/database", "/etc/stellar-keys"].map(|path| (at(path), None));
+fn invalid_mount_is_refused_at_its_field() {
     #[rustfmt::skip]
-    let paths = ["/", "/data", "/data/history", "/config/stellar-core.cfg", "/etc", "/tmp/.aws", "//data", "/a/../data", "a"];
-    let others = [
-        (json!({ "name": "data", "mountPath": "/a" }), Some(".name")),
-        (
-            json!({ "name": "a", "mountPath": "/a", "subPath": "/b" }),
-            Some(".subPath"),
-        ),
-        (json!({ "name": "a" }), Some("")),
+    let cases = [
+        ("operator's volume", json!({ "name": "data", "mountPath": "/a" }), "spec.volumeMounts[0].name"),
+        ("bad subPath", json!({ "name": "a", "mountPath": "/a", "subPath": "/b" }), "spec.volumeMounts[0].subPath"),
+        ("no path", json!({ "name": "a" }), "spec.volumeMounts[0]"),
     ];
-    let paths = paths.map(|path| (at(path), Some(".mountPath")));
-    for (mount, field) in fine.into_iter().chain(paths).chain(others) {
-        let part = json!({ "volumes": [{ "name": "a", "emptyDir": {} }], "volumeMounts": [mount] });
-        let expected = Vec::from_iter(field.map(|field| format!("spec.volumeMounts[0]{field}")));
-        assert_eq!(refused(&part), expected, "{mount}");
+    for (case, mount, field) in cases {
+        assert_eq!(refused_with_mount(&mount), [field], "{case}");
     }
 }
 
 #[test]
-fn the_lists_are_short_and_have_no_entry_twice() {
+fn duplicate_or_too_many_volumes_and_duplicate_mounts_are_refused() {
     let volume = |number: u8| json!({ "name": format!("v{number}"), "emptyDir": {} });
-    for volumes in [json!([volume(1), volume(1)]), (0..33).map(volume).collect(), volume(1)] {
-        assert_eq!(refused(&json!({ "volumes": volumes })), ["spec.volumes"]);
+    for (case, volumes) in [
+        ("duplicate", json!([volume(1), volume(1)])),
+        ("33 volumes", (0..33).map(volume).collect()),
+        ("not a list", volume(1)),
+    ] {
+        assert_eq!(
+            refused_fields(&json!({ "volumes": volumes })),
+            ["spec.volumes"],
+            "{case}"
+        );
     }
+
     let mount = json!({ "name": "v1", "mountPath": "/a" });
-    let twice = json!({ "volumes": [volume(1)], "volumeMounts": [mount, mount] });
-    assert_eq!(refused(&twice), ["spec.volumeMounts"]);
+    let mounted_twice = json!({ "volumes": [volume(1)], "volumeMounts": [mount, mount] });
+    assert_eq!(refused_fields(&mounted_twice), ["spec.volumeMounts"]);
 }
 
 #[test]
-fn a_sidecar_may_mount_a_volume_of_the_spec() {
+fn sidecar_may_mount_a_volume_of_the_spec() {
     let sidecar = json!({ "name": "s", "image": "s:1", "volumeMounts": [{ "name": "a", "mountPath": "/a" }] });
-    let part = json!({ "volumes": [{ "name": "a", "emptyDir": {} }], "sidecars": [sidecar] });
-    assert_eq!(refused(&part), [""; 0]);
+    let spec_fields = json!({ "volumes": [{ "name": "a", "emptyDir": {} }], "sidecars": [sidecar] });
+
+    assert_eq!(refused_fields(&spec_fields), NO_ERRORS);
 }

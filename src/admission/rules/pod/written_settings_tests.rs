@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::settings_tests::{rpc, sidecar};
+use super::fixtures::sidecar;
 use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, validate, validator, with_value};
+use crate::admission::fixtures::{horizon, rpc, validate, validator, with_value};
 use crate::admission::validate::validate_stored;
 use crate::admission::verdict::Verdict;
 

@@ -92,46 +92,47 @@ pub(super) fn check_size(node: &Json<'_>, context: &dyn Context, verdict: &mut V
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 
     #[test]
-    fn only_a_private_network_of_one_namespace_has_a_made_quorum_set() {
-        let refused = |network: &str, more: Value| {
+    fn generated_quorum_set_needs_a_private_network_in_one_namespace() {
+        #[rustfmt::skip]
+        let cases = [
+            ("private network", "Ours ; 2026", json!({}), 0),
+            ("not generated", "mainnet", json!({ "quorum": null }), 0),
+            ("also a written set", "Ours ; 2026", json!({ "quorumSet": "[QUORUM_SET]" }), 1),
+            ("several namespaces", "Ours ; 2026", json!({ "peerGroup": { "name": "a", "namespaces": ["b"] } }), 1),
+            ("mainnet", "mainnet", json!({}), 1),
+            ("testnet", "testnet", json!({}), 1),
+            ("futurenet", "futurenet", json!({}), 1),
+        ];
+        for (case, network, config_patch, error_count) in cases {
             let mut config = json!({ "seedSecretRef": "seed", "quorum": { "from": "Group" } });
-            json_patch::merge(&mut config, &more);
-            let mut verdict = Verdict::default();
+            json_patch::merge(&mut config, &config_patch);
             let spec = json!({ "network": network, "validatorConfig": config });
+            let mut verdict = Verdict::default();
+
             check(&Json::from(&spec), &mut verdict);
-            verdict.errors.len()
-        };
-        assert_eq!(refused("Ours ; 2026", json!({})), 0);
-        assert_eq!(refused("mainnet", json!({ "quorum": null })), 0);
-        assert_eq!(refused("Ours ; 2026", json!({ "quorumSet": "[QUORUM_SET]" })), 1);
-        assert_eq!(
-            refused(
-                "Ours ; 2026",
-                json!({ "peerGroup": { "name": "a", "namespaces": ["b"] } })
-            ),
-            1
-        );
-        for public in ["mainnet", "testnet", "futurenet"] {
-            assert_eq!(refused(public, json!({})), 1, "{public}");
+
+            assert_eq!(verdict.errors.len(), error_count, "{case}: {verdict:?}");
         }
     }
 
     #[test]
-    fn a_mainnet_set_without_home_domains_is_warned_of() {
-        for (network, set, warnings) in [
+    fn mainnet_quorum_set_without_home_domains_gets_warning() {
+        for (network, set, warning_count) in [
             ("mainnet", "[QUORUM_SET] # no HOME_DOMAIN", 1),
             ("mainnet", "[[VALIDATORS]]\nHOME_DOMAIN='a.example'", 0),
             ("testnet", "[QUORUM_SET]", 0),
         ] {
             let mut verdict = Verdict::default();
             let spec = json!({ "network": network, "validatorConfig": { "quorumSet": set } });
+
             check(&Json::from(&spec), &mut verdict);
-            assert_eq!(verdict.warnings.len(), warnings, "{network} {set}");
+
+            assert_eq!(verdict.warnings.len(), warning_count, "{network} {set}");
         }
     }
 }

@@ -1,131 +1,161 @@
+//! Tests the warnings for a suspension or deletion that leaves a quorum set with too few validators.
+
 use serde_json::{Value, json};
 use stellar_strkey::ed25519::PublicKey;
 
 use super::deletion_warning;
-use crate::admission::fixtures::{Known, validate, validator, with_value};
+use crate::admission::fixtures::{Known, assert_only_warning, validate, validator, with_config, with_spec, with_value};
 use crate::util::json::Json;
 
-fn key(number: u8) -> String {
+fn public_key(number: u8) -> String {
     PublicKey([number; 32]).to_string().as_str().to_owned()
 }
 
-/// Validators with one quorum set of the first `trusted`, whose pods have reported their keys.
-fn network(count: u8, trusted: u8) -> Vec<Value> {
-    let keys: Vec<String> = (1..=trusted).map(key).collect();
+/// Returns the running validators `v1`, `v2` and so on. Each needs 67 % of the first `trusted` validators.
+fn network_trusting(count: u8, trusted: u8) -> Vec<Value> {
+    let keys: Vec<String> = (1..=trusted).map(public_key).collect();
     let quorum_set = format!("[QUORUM_SET]\nTHRESHOLD_PERCENT=67\nVALIDATORS={keys:?}\n");
     let node = |number: u8| {
-        let node = with_value(
-            validator(&format!("v{number}")),
-            "/spec/network",
-            &json!("A Network ; 2026"),
-        );
-        let node = with_value(node, "/spec/validatorConfig/quorumSet", &json!(quorum_set));
-        with_value(node, "/status", &json!({ "peers": { "publicKey": key(number) } }))
+        let node = with_spec(validator(&format!("v{number}")), "network", "A Network ; 2026");
+        let node = with_config(node, "quorumSet", quorum_set.as_str());
+        with_value(node, "/status/peers/publicKey", &json!(public_key(number)))
     };
     (1..=count).map(node).collect()
 }
 
-/// The warnings where the last validator is suspended.
-fn warned(all: Vec<Value>) -> Vec<String> {
-    let old = all.last().unwrap().clone();
-    let suspended = with_value(old.clone(), "/spec/suspended", &json!(true));
-    let verdict = validate(&suspended, Some(&old), &Known(all));
+fn network_with_written_set(count: u8) -> Vec<Value> {
+    network_trusting(count, count)
+}
+
+fn network_with_generated_set(count: u8) -> Vec<Value> {
+    let keys: Vec<String> = (1..=count).map(public_key).collect();
+    let quorum = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": keys });
+    let config = json!({ "quorumSet": null, "quorum": { "from": "Group" } });
+    let patch = json!({ "spec": { "validatorConfig": config }, "status": { "peers": { "quorum": quorum } } });
+
+    let mut nodes = network_with_written_set(count);
+    for node in &mut nodes {
+        json_patch::merge(node, &patch);
+    }
+    nodes
+}
+
+fn warnings_on_suspending_last(nodes: &[Value]) -> Vec<String> {
+    let old = nodes.last().unwrap();
+    let suspended = with_spec(old.clone(), "suspended", true);
+    let mut verdict = validate(&suspended, Some(old), &Known(nodes.to_vec()));
     assert!(verdict.passes(), "{verdict:?}");
-    let about = |warning: &String| warning.starts_with("spec.suspended");
-    verdict.warnings.into_iter().filter(about).collect()
+    verdict.warnings.retain(|warning| warning.starts_with("spec.suspended"));
+    verdict.warnings
+}
+
+fn warning_on_deleting_last(nodes: &[Value]) -> Option<String> {
+    deletion_warning(&Json::from(&nodes[nodes.len() - 1]), &Known(nodes.to_vec()))
 }
 
 #[test]
-fn a_suspension_that_leaves_no_validator_to_spare_is_warned_of() {
-    let warnings = warned(network(4, 4));
+fn suspension_that_leaves_no_spare_validator_gets_warning() {
+    let warnings = warnings_on_suspending_last(&network_with_written_set(4));
+
     let expected =
         "spec.suspended: the quorum set of v1 needs 3 of its 4 members, and 3 remain: all of them are needed";
     assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
 }
 
 #[test]
-fn a_deletion_is_warned_of_in_the_same_cases() {
-    let warning = |all: Vec<Value>| {
-        let last = all.last().unwrap().clone();
-        deletion_warning(&Json::from(&last), &Known(all))
-    };
+fn deletion_gets_warning_only_when_it_removes_the_last_spare_validator() {
+    let mut four = network_with_written_set(4);
+    let warning = warning_on_deleting_last(&four).unwrap();
     let expected =
         "v4 is being deleted: the quorum set of v1 needs 3 of its 4 members, and 3 remain: all of them are needed";
-    let warned = warning(network(4, 4)).unwrap();
-    assert!(warned.starts_with(expected), "{warned}");
-    assert_eq!(warning(network(7, 7)), None);
-    let mut all = network(4, 4);
-    all[3]["spec"]["suspended"] = json!(true);
-    assert_eq!(warning(all), None, "it was gone before");
+    assert!(warning.starts_with(expected), "{warning}");
+
+    four[3]["spec"]["suspended"] = json!(true);
+    assert_eq!(warning_on_deleting_last(&four), None, "already suspended");
+
+    assert_eq!(warning_on_deleting_last(&network_with_written_set(7)), None);
 }
 
 #[test]
-fn a_suspension_that_halts_the_network_is_warned_of() {
-    let mut all = network(4, 4);
-    all[0] = with_value(all[0].clone(), "/spec/suspended", &json!(true));
-    let warnings = warned(all);
+fn suspension_that_halts_the_network_gets_warning() {
+    let mut nodes = network_with_written_set(4);
+    nodes[0]["spec"]["suspended"] = json!(true);
+
+    let warnings = warnings_on_suspending_last(&nodes);
+
     let expected =
         "spec.suspended: the quorum set of v2 needs 3 of its 4 members, and 2 remain: the network halts until enough";
     assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
 }
 
 #[test]
-fn a_suspension_that_the_others_can_spare_is_not_warned_of() {
-    assert_eq!(warned(network(7, 7)), [] as [&str; 0], "two of seven may be away");
-    assert_eq!(warned(network(5, 4)), [] as [&str; 0], "no quorum set has it");
-    let mut unknown = network(4, 4);
-    unknown[3]["status"] = json!({});
-    assert_eq!(warned(unknown), [] as [&str; 0], "its key is not known");
-    let all = network(4, 4);
-    let suspended = with_value(all[3].clone(), "/spec/suspended", &json!(true));
-    let again = with_value(suspended.clone(), "/spec/version", &json!("27.0.0"));
-    let verdict = validate(&again, Some(&suspended), &Known(all));
-    let about = |warning: &&String| warning.starts_with("spec.suspended");
-    assert_eq!(verdict.warnings.iter().find(about), None, "it was suspended before");
-}
+fn suspension_gets_no_warning_when_validator_is_not_known_to_be_needed() {
+    let mut unknown_key = network_with_written_set(4);
+    unknown_key[3]["status"] = json!({});
 
-fn generated(count: u8) -> Vec<Value> {
-    let keys: Vec<String> = (1..=count).map(key).collect();
-    let quorum = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": keys });
-    let mut all = network(count, count);
-    for node in &mut all {
-        let config = json!({ "quorumSet": null, "quorum": { "from": "Group" } });
-        let generated = json!({ "spec": { "validatorConfig": config }, "status": { "peers": { "quorum": quorum } } });
-        json_patch::merge(node, &generated);
+    for (case, nodes) in [
+        ("two of seven may fail", network_with_written_set(7)),
+        ("not in any quorum set", network_trusting(5, 4)),
+        ("public key is unknown", unknown_key),
+    ] {
+        assert_only_warning(case, &warnings_on_suspending_last(&nodes), None);
     }
-    all
 }
 
 #[test]
-fn a_generated_set_of_five_shrinks_without_a_halt_only_by_a_suspension() {
-    let all = generated(5);
-    assert!(deletion_warning(&Json::from(&all[4]), &Known(all.clone())).is_some());
-    assert_eq!(warned(all), [] as [&str; 0]);
-    assert_eq!(warned(generated(4)).len(), 1);
-}
+fn update_of_already_suspended_validator_gets_no_suspension_warning() {
+    let nodes = network_with_written_set(4);
+    let suspended = with_spec(nodes[3].clone(), "suspended", true);
+    let upgraded = with_spec(suspended.clone(), "version", "27.0.0");
 
-#[test]
-fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion() {
-    let all = generated(3);
-    let deleted = deletion_warning(&Json::from(&all[2]), &Known(all.clone())).unwrap();
+    let warnings = validate(&upgraded, Some(&suspended), &Known(nodes)).warnings;
+
     assert!(
-        deleted.ends_with("are back; create this StellarNode again, and suspend it before you delete it"),
-        "{deleted}"
-    );
-    let suspended = warned(all).concat();
-    assert!(
-        suspended.ends_with("this validator keeps running until the others vote with a quorum set that excludes it"),
-        "{suspended}"
+        !warnings.iter().any(|warning| warning.starts_with("spec.suspended")),
+        "{warnings:?}"
     );
 }
 
+/// A suspended validator keeps running until the generated set has shrunk. A deleted validator stops at once.
 #[test]
-fn a_deleted_validator_does_not_remain() {
-    let in_turn = |all: Vec<Value>| -> Vec<String> {
-        let warnings = (0..all.len()).filter_map(|n| deletion_warning(&Json::from(&all[n]), &Known(all[n..].to_vec())));
-        let count = |warning: String| warning.split([',', ':']).nth(2).unwrap().to_owned();
-        warnings.map(count).collect()
-    };
-    assert_eq!(in_turn(generated(5)), [" and 4 remain", " and 3 remain"]);
-    assert_eq!(in_turn(network(5, 5))[..2], [" and 4 remain", " and at most 4 remain"]);
+fn generated_set_of_five_warns_on_deletion_but_not_on_suspension() {
+    let five = network_with_generated_set(5);
+
+    assert!(warning_on_deleting_last(&five).is_some());
+    assert_only_warning("five validators", &warnings_on_suspending_last(&five), None);
+    assert_eq!(warnings_on_suspending_last(&network_with_generated_set(4)).len(), 1);
+}
+
+#[test]
+fn generated_set_without_spare_advises_suspension_before_deletion() {
+    let nodes = network_with_generated_set(3);
+
+    let on_deletion = warning_on_deleting_last(&nodes).unwrap();
+    let on_suspension = warnings_on_suspending_last(&nodes).concat();
+
+    let advice = "are back; create this StellarNode again, and suspend it before you delete it";
+    assert!(on_deletion.ends_with(advice), "{on_deletion}");
+    let outcome = "this validator keeps running until the others vote with a quorum set that excludes it";
+    assert!(on_suspension.ends_with(outcome), "{on_suspension}");
+}
+
+/// Deletes the validators one by one, and returns the part of each warning that counts the remaining validators.
+fn counts_while_deleting_all(nodes: &[Value]) -> Vec<String> {
+    let mut counts = Vec::new();
+    for (index, node) in nodes.iter().enumerate() {
+        if let Some(warning) = deletion_warning(&Json::from(node), &Known(nodes[index..].to_vec())) {
+            counts.push(warning.split([',', ':']).nth(2).unwrap().to_owned());
+        }
+    }
+    counts
+}
+
+#[test]
+fn deletion_warning_counts_earlier_deletions_only_when_they_are_certain() {
+    let generated = counts_while_deleting_all(&network_with_generated_set(5));
+    let written = counts_while_deleting_all(&network_with_written_set(5));
+
+    assert_eq!(generated, [" and 4 remain", " and 3 remain"]);
+    // A member of a written set that has no StellarNode may be running elsewhere.
+    assert_eq!(written[..2], [" and 4 remain", " and at most 4 remain"]);
 }
