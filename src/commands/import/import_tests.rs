@@ -1,194 +1,90 @@
-//! Tests of `stellar-operator import`. Those that need kustomize or a cluster are in `tests/control-plane/manifests`.
+//! Tests how `import` converts a stellar-core.cfg, a Helm release or a StellarNode of Stellar-K8s (another operator).
+//! The tests that need kustomize or a cluster are in `tests/control-plane/manifests`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use clap::Parser;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-use super::ImportArgs;
+use super::fixtures::{
+    ImportOutput, assert_contains, assert_not_contains, core_config, core_config_of, helm_release, import, import_case,
+    local_archive, public_key, try_import,
+};
 use crate::commands::check::manifests::parse_documents;
+use crate::core_config::QuorumSet;
 use crate::core_config::quorum::parse_quorum;
-use crate::core_config::{QuorumSet, Seed};
-use crate::util::seeds::sample;
+use crate::util::seeds;
 
-#[derive(Debug, Parser)]
-struct Import {
-    #[command(flatten)]
-    args: ImportArgs,
-}
-
-pub(super) struct Written {
-    pub(super) root: TempDir,
-    pub(super) said: String,
-}
-
-impl Written {
-    pub(super) fn read(&self, path: &str) -> String {
-        fs::read_to_string(self.root.path().join(path)).unwrap()
-    }
-
-    pub(super) fn object(&self, path: &str) -> Value {
-        parse_documents(path, &self.read(path)).unwrap().remove(0)
-    }
-
-    pub(super) fn spec(&self) -> Value {
-        self.object("node.yaml")["spec"].take()
-    }
-
-    pub(super) fn config(&self, field: &str) -> Value {
-        self.spec()["validatorConfig"][field].take()
-    }
-
-    #[track_caller]
-    pub(super) fn says(&self, words: &str) {
-        assert!(self.said.contains(words), "{words}: {}", self.said);
-    }
-
-    #[track_caller]
-    pub(super) fn omits(&self, words: &str) {
-        assert!(!self.said.contains(words), "{words}: {}", self.said);
-    }
-
-    #[track_caller]
-    pub(super) fn says_before_stop(&self, words: &str) {
-        let (before, _) = self.said.split_once(". Stop the old ").expect("a step that stops it");
-        assert!(before.contains(words), "{words}: {}", self.said);
-    }
-
-    /// Expects a text in a file of `secrets` that only its owner reads, and nowhere else.
-    #[track_caller]
-    pub(super) fn hides(&self, secret: &str) {
-        fn count(path: &Path, secret: &str) -> usize {
-            if path.is_dir() {
-                return fs::read_dir(path)
-                    .unwrap()
-                    .map(|entry| count(&entry.unwrap().path(), secret))
-                    .sum();
-            }
-            let is_private = path.parent().unwrap().ends_with("secrets")
-                && path.metadata().unwrap().permissions().mode() & 0o77 == 0;
-            let holds = fs::read_to_string(path).unwrap().contains(secret);
-            assert!(is_private || !holds, "{}", path.display());
-            holds.into()
-        }
-        assert!(count(self.root.path(), secret) > 0 && !self.said.contains(secret));
-    }
-}
-
-/// Imports texts as the files `0`, `1` and so on.
-#[allow(clippy::unwrap_in_result, reason = "the error is that of the command alone")]
-pub(super) fn run(texts: &[&str], flags: &[&str]) -> Result<Written, String> {
-    let (inputs, root, mut out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Vec::new());
-    let mut arguments = vec!["import".into(), root.path().to_owned()];
-    for (number, text) in texts.iter().enumerate() {
-        arguments.push(inputs.path().join(number.to_string()));
-        fs::write(arguments.last().unwrap(), text).unwrap();
-    }
-    let args = Import::parse_from(arguments.into_iter().chain(flags.iter().map(Into::into))).args;
-    if let Err(error) = args.run(&mut out) {
-        assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
-        return Err(format!("{:#}", anyhow::Error::from(error)));
-    }
-    assert!(args.run(&mut out).unwrap_err().to_string().contains("exists"));
-    Ok(Written {
-        root,
-        said: String::from_utf8(out).unwrap(),
-    })
-}
-
-pub(super) fn import(text: &str) -> Written {
-    run(&[text], &[]).unwrap()
-}
-
-pub(super) fn key(number: u8) -> String {
-    Seed::from_bytes([number; 32]).unwrap().public_key().to_owned()
-}
-
-/// The config of one of twelve validators in four organisations. Further settings begin at line 5.
-pub(super) fn config(own: u8, more: &str) -> String {
-    let mut text = format!(
-        "NETWORK_PASSPHRASE='Test SDF Network ; September 2015'\nNODE_SEED='{} me'\nNODE_IS_VALIDATOR=true\n\
-         NODE_HOME_DOMAIN='o{}.example'\n{more}\n",
-        sample(own),
-        own / 3
-    );
-    text.extend((0..4).map(|one| format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='o{one}.example'\nQUALITY='HIGH'\n")));
-    for number in (0..12).filter(|number| *number != own) {
-        text += &format!(
-            "[[VALIDATORS]]\nNAME='Core {number}'\nHOME_DOMAIN='o{}.example'\nPUBLIC_KEY='{}'\nADDRESS='c{number}.example'\n\
-             HISTORY='curl -sf https://h{number}.example/{{0}} -o {{1}}'\n",
-            number / 3,
-            key(number)
-        );
-    }
-    text
-}
-
-pub(super) fn archive_in(name: &str, path: &str) -> String {
-    format!("[HISTORY.{name}]\nget='cp {path}/{{0}} {{1}}'\nput='cp {{0}} {path}/{{1}}'\nmkdir=''\n")
-}
-
-fn bucket(path: u8) -> String {
-    format!("[HISTORY.s3]\nget='aws s3 cp s3://b/{path}/{{0}} {{1}}'\nput='aws s3 cp {{0}} s3://b/{path}/{{1}}'\n")
-}
-
-#[track_caller]
-fn assert_same_set(spec: Value, old: &str, own: u8) {
-    let mut expected = parse_quorum(&old.parse().unwrap(), Some(&key(own))).set.unwrap();
-    expected.sort();
-    assert_eq!(
-        QuorumSet::of_validator(&serde_json::from_value(spec).unwrap(), &key(own)),
-        Some(expected)
-    );
-}
-
-/// A release in the form of SDF's chart. Its config begins at line 6.
-pub(super) fn release(config: &str) -> String {
-    let config = config.replace('\n', "\n    ");
-    format!(
-        "---
-kind: ConfigMap
-metadata: {{ name: old }}
-data:
-  stellar-core.cfg: |
-    {config}
----
-{}",
-        include_str!("../../../tests/data/import/release.yaml")
-    )
-}
-
-const ON_VOLUME: &str =
+/// Settings that put the ledger on the volume of [`helm_release`].
+const LEDGER_ON_VOLUME: &str =
     "DATABASE='sqlite3:///var/lib/stellar/stellar.db'\nBUCKET_DIR_PATH='/var/lib/stellar/buckets/'\n";
 
-/// A StellarNode as Stellar-K8s stores it.
-fn stored(more: &Value) -> String {
+fn s3_archive(validator: u8) -> String {
+    let url = format!("s3://b/{validator}");
+    format!("[HISTORY.s3]\nget='aws s3 cp {url}/{{0}} {{1}}'\nput='aws s3 cp {{0}} {url}/{{1}}'\n")
+}
+
+/// Returns the config of a node that is not in its own quorum set and has no seed.
+fn watcher_config(settings: &str) -> String {
+    core_config_of(12, settings).replace("NODE_", "#")
+}
+
+/// Returns a StellarNode as Stellar-K8s stores it.
+fn stellar_k8s_node(spec_patch: &Value) -> String {
     let mut spec = json!({
         "nodeType": "Validator", "network": "testnet", "version": "27.1.0", "replicas": 1, "suspended": false,
         "alerting": false, "historyMode": "Recent", "strategy": { "type": "rollingUpdate" }, "minAvailable": 0, "maxUnavailable": 1,
         "storage": { "mode": "Local", "size": "10Gi", "retentionPolicy": "Delete" },
         "validatorConfig": { "seedSecretRef": "seed", "keySource": "secret" },
     });
-    json_patch::merge(&mut spec, more);
+    json_patch::merge(&mut spec, spec_patch);
     let metadata = json!({ "name": "old", "namespace": "theirs", "uid": "1", "finalizers": ["a"] });
-    format!(
-        "{:#}",
-        json!({ "kind": "List", "items": [{ "kind": "StellarNode", "metadata": metadata, "spec": spec }] })
-    )
+    let list = json!({ "kind": "List", "items": [{ "kind": "StellarNode", "metadata": metadata, "spec": spec }] });
+    format!("{list:#}")
+}
+
+#[track_caller]
+fn assert_same_quorum_set(spec: Value, old_config: &str, validator: u8) {
+    let key = public_key(validator);
+    let mut expected = parse_quorum(&old_config.parse().unwrap(), Some(&key)).set.unwrap();
+    expected.sort();
+
+    let imported = QuorumSet::of_validator(&serde_json::from_value(spec).unwrap(), &key);
+    assert_eq!(imported, Some(expected), "validator {validator}");
+}
+
+/// Asserts that `secret` is in a file under `secrets/` that only its owner can read, and nowhere else.
+#[track_caller]
+fn assert_only_in_secret_files(case: &str, output: &ImportOutput, secret: &str) {
+    let mut is_found = false;
+    let mut paths = vec![output.directory.path().to_owned()];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if fs::read_to_string(&path).unwrap().contains(secret) {
+            assert!(path.parent().unwrap().ends_with("secrets"), "{case}: {path:?}");
+            let mode = path.metadata().unwrap().permissions().mode();
+            assert_eq!(mode & 0o77, 0, "{case}: {path:?}");
+            is_found = true;
+        }
+    }
+    assert!(is_found, "{case}: no file contains the secret");
+    assert_not_contains(case, &output.steps, secret);
 }
 
 #[test]
-fn each_key_becomes_a_field_stays_or_is_listed() {
-    let more = "PEER_PORT=11700\nKNOWN_PEERS=['a.example']\nCATCHUP_COMPLETE=true\nHTTP_PORT=1\nKNOWN_CURSORS=['H']\n\
-                INVARIANT_CHECKS=['.*']\nWORKER_THREADS=3";
-    let old = config(0, more);
-    let written = run(&[&old], &["--name=v", "--core-version=27.1.0"]).unwrap();
-    let mut spec = written.spec();
-    assert_same_set(spec.clone(), &old, 0);
-    spec["validatorConfig"]["quorumSet"].take();
+fn each_config_key_is_converted_kept_or_reported() {
+    let old = core_config(
+        "PEER_PORT=11700\nKNOWN_PEERS=['a.example']\nCATCHUP_COMPLETE=true\nHTTP_PORT=1\nKNOWN_CURSORS=['H']\n\
+         INVARIANT_CHECKS=['.*']\nWORKER_THREADS=3",
+    );
+
+    let output = try_import(&[&old], &["--name=v", "--core-version=27.1.0"]).unwrap();
+
+    let mut spec = output.spec();
+    assert_same_quorum_set(spec.clone(), &old, 0);
+    spec["validatorConfig"]["quorumSet"] = Value::Null;
     let expected = json!({
         "nodeType": "Validator", "network": "testnet", "version": "27.1.0", "suspended": true,
         "storage": { "size": "100Gi", "storageClass": "FILL_IN" },
@@ -198,267 +94,273 @@ fn each_key_becomes_a_field_stays_or_is_listed() {
         },
     });
     assert_eq!(spec, expected);
-    assert_eq!(written.object("peers.yaml")["spec"]["ports"][0]["port"], 11700);
-    for words in [
-        "HTTP_PORT: the HTTP port is always 11626",
-        "KNOWN_CURSORS: ",
-        "INVARIANT_CHECKS: ",
-        ": storageClass",
-        "move/claim.template",
-        "move/copy.sh",
+    assert_eq!(output.object("peers.yaml")["spec"]["ports"][0]["port"], 11700);
+    assert_only_in_secret_files("seed", &output, &seeds::sample(0));
+
+    output.assert_printed("HTTP_PORT: the HTTP port is always 11626");
+    output.assert_printed("KNOWN_CURSORS: ");
+    output.assert_printed("INVARIANT_CHECKS: ");
+    output.assert_printed(": storageClass");
+    output.assert_printed("move/claim.template");
+    output.assert_printed("move/copy.sh");
+    assert_eq!(output.read("steps.txt"), output.steps);
+}
+
+#[test]
+fn import_ignores_bom_crlf_comments_and_code_fences() {
+    for (case, text) in [
+        ("stellar-core.cfg", core_config("")),
+        ("Helm release", helm_release(&core_config(LEDGER_ON_VOLUME))),
+        ("Stellar-K8s", stellar_k8s_node(&json!({}))),
     ] {
-        written.says(words);
-    }
-    written.hides(&sample(0));
-    assert_eq!(written.read("steps.txt"), written.said);
-}
+        let with_crlf = text.trim_end().replace('\n', "\r\n");
+        let pasted = format!("\u{feff}```\r\n# {}\r\n{with_crlf}\r\n```", seeds::sample(9));
 
-#[test]
-fn a_file_is_read_as_people_save_it() {
-    for text in [config(0, ""), release(&config(0, ON_VOLUME)), stored(&json!({}))] {
-        let saved = format!(
-            "\u{feff}```\r\n# {}\r\n{}\r\n```",
-            sample(9),
-            text.trim_end().replace('\n', "\r\n")
-        );
-        assert_eq!(import(&saved).read("node.yaml"), import(&text).read("node.yaml"));
+        let node = import_case(case, &pasted).read("node.yaml");
+
+        assert_eq!(node, import_case(case, &text).read("node.yaml"), "{case}");
     }
 }
 
 #[test]
-fn the_name_of_the_seed_still_means_the_validator() {
+fn seed_alias_in_quorum_set_still_refers_to_the_node() {
     let old = format!(
         "NETWORK_PASSPHRASE='Ours: {{name}} # 1'\nNODE_SEED='{} me'\nUNSAFE_QUORUM=true\n[QUORUM_SET]\nVALIDATORS=['$me', '{}']",
-        sample(0),
-        key(1)
+        seeds::sample(0),
+        public_key(1)
     );
-    let written = import(&old);
-    assert_same_set(written.spec(), &old.replace("$me", "$self"), 0);
-    assert_eq!(written.spec()["network"], "Ours: {name} # 1");
-    written.says("only watches");
+
+    let output = import(&old);
+
+    assert_same_quorum_set(output.spec(), &old.replace("$me", "$self"), 0);
+    assert_eq!(output.spec()["network"], "Ours: {name} # 1");
+    // The config lacks NODE_IS_VALIDATOR.
+    output.assert_printed("only watches");
 }
 
 #[test]
-fn a_single_validator_trusts_itself_as_self() {
-    let (set, domain) = (
-        "[QUORUM_SET]\nVALIDATORS=['$main']",
-        "[[HOME_DOMAINS]]\nHOME_DOMAIN='a.example'\nQUALITY='MEDIUM'",
-    );
-    for (name, quorum) in [("main", set), ("main node's key", set), ("", domain)] {
-        let written = import(&format!(
-            "NETWORK_PASSPHRASE='Ours ; 1'\nNODE_SEED=\"{} {name}\"\nNODE_IS_VALIDATOR=true\nNODE_HOME_DOMAIN='a.example'\n\
+fn sole_validator_gets_quorum_set_with_only_self() {
+    let quorum_set = "[QUORUM_SET]\nVALIDATORS=['$main']";
+    let home_domains = "[[HOME_DOMAINS]]\nHOME_DOMAIN='a.example'\nQUALITY='MEDIUM'";
+
+    for (case, alias, quorum) in [
+        ("seed with an alias", "main", quorum_set),
+        ("text after the alias", "main node's key", quorum_set),
+        ("only a home domain", "", home_domains),
+    ] {
+        let old = format!(
+            "NETWORK_PASSPHRASE='Ours ; 1'\nNODE_SEED=\"{} {alias}\"\nNODE_IS_VALIDATOR=true\nNODE_HOME_DOMAIN='a.example'\n\
              UNSAFE_QUORUM=true\nFAILURE_SAFETY=0\n{quorum}",
-            sample(0)
-        ));
-        assert!(
-            written
-                .config("quorumSet")
-                .as_str()
-                .unwrap()
-                .contains("VALIDATORS=[\"$self\"]")
+            seeds::sample(0)
         );
-        written.hides(&sample(0));
+
+        let output = import_case(case, &old);
+
+        let imported = output.validator_field("quorumSet");
+        assert_contains(case, imported.as_str().unwrap(), "VALIDATORS=[\"$self\"]");
+        assert_only_in_secret_files(case, &output, &seeds::sample(0));
     }
 }
 
 #[test]
-fn a_watcher_is_told_how_its_set_changes() {
-    let watcher = |more| config(12, more).replace("NODE_", "#");
-    let written = import(&watcher(""));
-    written.says("from 3 of 4 (2 of 3, 2 of 3, 2 of 3, 2 of 3) to 4 of 5 (2 of 3");
-    let error = run(&[&watcher("FAILURE_SAFETY=3")], &[]).err().unwrap();
-    assert!(
-        error.contains("to 4 of 5") && !error.contains("THRESHOLD_PERCENT"),
-        "{error}"
-    );
+fn import_reports_how_quorum_set_of_watcher_changes() {
+    let output = import(&watcher_config(""));
+
+    output.assert_printed("from 3 of 4 (2 of 3, 2 of 3, 2 of 3, 2 of 3) to 4 of 5 (2 of 3");
 }
 
 #[test]
-fn what_it_cannot_know_is_left_to_fill_in() {
-    let without = |own, keys: &str| config(own, "").replace(keys, "#");
-    for (text, words) in [
-        (config(0, ""), ": version"),
-        (without(0, "NODE_SEED"), "seed.env:1: STELLAR_CORE_SEED"),
-        (
-            config(0, "").replace(&sample(0), "$FILE:/etc/seed"),
-            "content of /etc/seed",
-        ),
-        (without(0, "NETWORK_"), ": network"),
-        (without(0, "NODE_HOME"), ": homeDomain"),
-        (without(12, "NODE_"), ": HOME_DOMAIN"),
-        (
-            config(0, "DATABASE='postgresql://dbname=core'"),
-            "database.env:1: DATABASE",
-        ),
-        (
-            config(0, "DATABASE='postgresql://core:a@127.0.0.1/core'"),
-            "database.env:1: DATABASE",
-        ),
-        (config(0, &bucket(0)), "archive.env:1: AWS_"),
-        (stored(&json!({ "network": "custom" })), ": network"),
-        (
-            stored(&json!({ "validatorConfig": { "keySource": "kMS" } })),
-            "seed.env:1",
-        ),
-        (
-            stored(&json!({ "validatorConfig": { "vlSource": "https://a.example" } })),
-            ": quorumSet",
-        ),
-    ] {
-        import(&text).says(words);
+fn import_refuses_watcher_whose_new_quorum_set_misses_failure_safety() {
+    let error = try_import(&[&watcher_config("FAILURE_SAFETY=3")], &[]).unwrap_err();
+
+    assert!(error.contains("to 4 of 5"), "{error}");
+    assert!(!error.contains("THRESHOLD_PERCENT"), "{error}");
+}
+
+#[test]
+fn steps_list_each_value_that_the_user_must_fill_in() {
+    let without = |key_prefix: &str| core_config("").replace(key_prefix, "#");
+    #[rustfmt::skip]
+    let cases = [
+        ("no version", core_config(""), ": version"),
+        ("no seed", without("NODE_SEED"), "seed.env:1: STELLAR_CORE_SEED"),
+        ("seed in a file", core_config("").replace(&seeds::sample(0), "$FILE:/etc/seed"), "content of /etc/seed"),
+        ("no passphrase", without("NETWORK_"), ": network"),
+        ("no home domain", without("NODE_HOME"), ": homeDomain"),
+        ("watcher", watcher_config(""), ": HOME_DOMAIN"),
+        ("database on a socket", core_config("DATABASE='postgresql://dbname=core'"), "database.env:1: DATABASE"),
+        ("database on loopback", core_config("DATABASE='postgresql://core:a@127.0.0.1/core'"),
+            "database.env:1: DATABASE"),
+        ("S3 credentials", core_config(&s3_archive(0)), "archive.env:1: AWS_"),
+        ("custom network", stellar_k8s_node(&json!({ "network": "custom" })), ": network"),
+        ("seed in a KMS", stellar_k8s_node(&json!({ "validatorConfig": { "keySource": "kMS" } })), "seed.env:1"),
+        ("remote validator list", stellar_k8s_node(&json!({ "validatorConfig": { "vlSource": "https://a.example" } })),
+            ": quorumSet"),
+    ];
+    for (case, text, expected) in cases {
+        assert_contains(case, &import_case(case, &text).steps, expected);
     }
 }
 
 #[test]
-fn passwords_go_only_into_secrets() {
-    let get = |command: &str| config(0, &format!("[HISTORY.a]\nget='{command} -o {{1}}'"));
-    for text in [
-        config(0, "DATABASE='postgresql://dbname=core password=hunter2'"),
-        config(0, "DATABASE='postgresql://core:hunter2@db/core'"),
-        config(0, "").replace("//h5", "//me:hunter2@h5"),
-        get("curl -su me:hunter2 https://a.example/{0}"),
-        get("curl https://a.example/{0}?sv=1&sig=hunter2"),
-        get("az storage blob download --account-key hunter2 {0}"),
-        get("env AWS_SECRET_ACCESS_KEY=hunter2 fetch {0}"),
-        stored(&json!({ "stellarCoreEnv": [{ "name": "PGPASSWORD", "value": "hunter2" }] })),
-    ] {
-        import(&text).hides("hunter2");
+fn passwords_are_written_only_to_secret_files() {
+    let get = |command: &str| core_config(&format!("[HISTORY.a]\nget='{command} -o {{1}}'"));
+    #[rustfmt::skip]
+    let cases = [
+        ("database keyword", core_config("DATABASE='postgresql://dbname=core password=hunter2'")),
+        ("database URL", core_config("DATABASE='postgresql://core:hunter2@db/core'")),
+        ("another validator's archive", core_config("").replace("//h5", "//me:hunter2@h5")),
+        ("curl user", get("curl -su me:hunter2 https://a.example/{0}")),
+        ("signed URL", get("curl https://a.example/{0}?sv=1&sig=hunter2")),
+        ("Azure key", get("az storage blob download --account-key hunter2 {0}")),
+        ("variable in a command", get("env AWS_SECRET_ACCESS_KEY=hunter2 fetch {0}")),
+        ("pod variable",
+            stellar_k8s_node(&json!({ "stellarCoreEnv": [{ "name": "PGPASSWORD", "value": "hunter2" }] }))),
+    ];
+    for (case, text) in cases {
+        assert_only_in_secret_files(case, &import_case(case, &text), "hunter2");
     }
-    let line = "DATABASE=postgresql://host=db password=a\n";
-    assert_eq!(
-        import(&config(0, "DATABASE='postgresql://host=db password=a'")).read("secrets/database.env"),
-        line
-    );
 }
 
 #[test]
-fn each_archive_is_kept() {
-    let remote = import(&config(0, &bucket(0)));
-    assert_eq!(
-        remote.config("history")["commands"]["put"],
-        "aws s3 cp {0} s3://b/0/{1}"
-    );
-    let all = [
-        bucket(0),
-        archive_in("a", "/srv/a"),
-        archive_in("b", "b"),
+fn database_url_is_copied_unchanged_to_secret_file() {
+    let output = import(&core_config("DATABASE='postgresql://host=db password=a'"));
+
+    let env_file = output.read("secrets/database.env");
+    assert_eq!(env_file, "DATABASE=postgresql://host=db password=a\n");
+}
+
+#[test]
+fn sole_remote_archive_becomes_history_commands() {
+    let history = import(&core_config(&s3_archive(0))).validator_field("history");
+
+    assert_eq!(history["commands"]["put"], "aws s3 cp {0} s3://b/0/{1}");
+}
+
+#[test]
+fn import_keeps_every_archive_when_config_has_several() {
+    let archives = [
+        s3_archive(0),
+        local_archive("a", "/srv/a"),
+        local_archive("b", "b"),
         "[HISTORY.c]\nget='https://c.example/'".to_owned(),
     ];
-    let written = import(&config(0, &all.concat()));
-    assert_eq!(written.config("history"), json!({ "publish": "Volume" }));
-    for words in [
-        "s3://b/0/{1}",
-        "cp {0} /data/history-2/{1}",
-        "curl -sf https://c.example/{0} -o {1}",
+
+    let output = import(&core_config(&archives.concat()));
+
+    assert_eq!(output.validator_field("history"), json!({ "publish": "Volume" }));
+    for (case, command) in [
+        ("S3", "s3://b/0/{1}"),
+        ("second local archive", "cp {0} /data/history-2/{1}"),
+        ("bare URL", "curl -sf https://c.example/{0} -o {1}"),
     ] {
-        assert!(
-            written.config("coreConfig").as_str().unwrap().contains(words),
-            "{words}"
-        );
+        assert_contains(case, output.validator_field("coreConfig").as_str().unwrap(), command);
     }
-    assert!(
-        written
-            .read("move/copy.sh")
-            .contains("\"$1\" /srv/a history\n  \"$1\" b history-2\n")
-    );
+    let script = output.read("move/copy.sh");
+    assert_contains("copy.sh", &script, "\"$1\" /srv/a history\n  \"$1\" b history-2\n");
 }
 
 #[test]
-fn bad_input_gets_its_line_and_writes_nothing() {
-    for (text, place, words) in [
-        (String::new(), "0: ", "the file is empty"),
-        ("PEER_PORT=1".to_owned(), "0: ", "neither [QUORUM_SET]"),
-        (
-            config(0, "METADATA_OUTPUT_STREAM='a'"),
-            "line 5",
-            "METADATA_OUTPUT_STREAM",
-        ),
-        (config(0, "A"), "line 5", "not TOML"),
-        (config(0, "PEERPORT=1"), "line 5", "did you mean PEER_PORT"),
-        (config(0, "PEER_PORT='1'"), "line 5", "a string"),
-        (config(0, "PEER_PORT=11628"), "line 5", "use another port"),
-        (config(0, "[[TRUSTED]]"), "line 5", "knows no key"),
-        (config(0, "DATABASE='mysql://a'"), "line 5", "sqlite3://"),
-        (
-            config(0, &format!("COMMANDS=['{}']", sample(0))),
-            "line 5",
-            "secret seed",
-        ),
-        (
-            config(0, "").replace(&sample(0), &sample(0)[..40]),
-            "line 2",
-            "checksum",
-        ),
-        (
-            config(0, "").replace("Test SDF Network ; September 2015", "testnet"),
-            "line 1",
-            "name of SDF's",
-        ),
-        (config(0, "").replace(&key(2), "G"), "line 24", "not a public key"),
-        (config(0, "").replace(&key(2), &key(1)), "line 24", "twice"),
-        (config(0, "FAILURE_SAFETY=9"), "line 18", "FAILURE_SAFETY"),
-        (release(&config(0, "PEERPORT=1")), "line 10", "PEER_PORT"),
-        (
-            release(&config(0, "")).replace("replicas: 1", "replicas: 2"),
-            "line ",
-            "each pod",
-        ),
-        (stored(&json!({ "replicas": 2 })), "line 20", "spec.replicas"),
-        (
-            stored(&json!({ "validatorConfig": { "quorumSet": "\n\nA=\n" } })),
-            "line ",
-            "not TOML",
-        ),
-        ("core:\n  config: {}".to_owned(), "0: ", "helm get manifest"),
-    ] {
-        let error = run(&[&text], &[]).err().expect(words);
-        assert!(
-            error.contains(place) && error.contains(words),
-            "{place} {words}: {error}"
-        );
-        assert!(!error.contains(&sample(0)[..20]), "{error}");
-    }
-    for (second, words) in [(config(0, ""), "same seed"), (config(1, &bucket(0)), "archive")] {
-        assert!(
-            run(&[&config(0, &bucket(0)), &second], &[])
-                .err()
-                .unwrap()
-                .contains(words)
-        );
+fn invalid_input_is_refused_with_its_file_or_line() {
+    // The input file is named `0`.
+    #[rustfmt::skip]
+    let cases = [
+        ("empty file", String::new(), "0: ", "the file is empty"),
+        ("no quorum set", "PEER_PORT=1".to_owned(), "0: ", "neither [QUORUM_SET]"),
+        ("unsupported key", core_config("METADATA_OUTPUT_STREAM='a'"), "line 5", "METADATA_OUTPUT_STREAM"),
+        ("syntax error", core_config("A"), "line 5", "not TOML"),
+        ("misspelt key", core_config("PEERPORT=1"), "line 5", "did you mean PEER_PORT"),
+        ("wrong type", core_config("PEER_PORT='1'"), "line 5", "a string"),
+        ("reserved port", core_config("PEER_PORT=11628"), "line 5", "use another port"),
+        ("unknown table", core_config("[[TRUSTED]]"), "line 5", "knows no key"),
+        ("MySQL", core_config("DATABASE='mysql://a'"), "line 5", "sqlite3://"),
+        ("seed in another key", core_config(&format!("COMMANDS=['{}']", seeds::sample(0))), "line 5", "secret seed"),
+        ("truncated seed", core_config("").replace(&seeds::sample(0), &seeds::sample(0)[..40]), "line 2", "checksum"),
+        ("network name as passphrase", core_config("").replace("Test SDF Network ; September 2015", "testnet"),
+            "line 1", "name of SDF's"),
+        ("invalid public key", core_config("").replace(&public_key(2), "G"), "line 24", "not a public key"),
+        ("duplicate public key", core_config("").replace(&public_key(2), &public_key(1)), "line 24", "twice"),
+        ("unreachable failure safety", core_config("FAILURE_SAFETY=9"), "line 18", "FAILURE_SAFETY"),
+        ("misspelt key in a release", helm_release(&core_config("PEERPORT=1")), "line 10", "PEER_PORT"),
+        ("release with two pods", helm_release(&core_config("")).replace("replicas: 1", "replicas: 2"), "line ",
+            "each pod"),
+        ("StellarNode with two pods", stellar_k8s_node(&json!({ "replicas": 2 })), "line 20", "spec.replicas"),
+        ("invalid quorumSet", stellar_k8s_node(&json!({ "validatorConfig": { "quorumSet": "\n\nA=\n" } })), "line ",
+            "not TOML"),
+        ("Helm values file", "core:\n  config: {}".to_owned(), "0: ", "helm get manifest"),
+    ];
+    for (case, text, location, message) in cases {
+        let error = try_import(&[&text], &[]).expect_err(case);
+
+        assert_contains(case, &error, location);
+        assert_contains(case, &error, message);
+        assert_not_contains(case, &error, &seeds::sample(0)[..20]);
     }
 }
 
 #[test]
-fn manifests_are_read_up_to_their_stated_limits() {
-    let long = format!("kind: ConfigMap\nall: |\n{}", "  row\n".repeat(31_000));
-    for before in [
-        long.clone(),
-        "---\nkind: Role\n".repeat(1100),
-        format!("a: &a 1\nb: [{}]\n", "*a,".repeat(200)),
+fn import_refuses_two_configs_that_share_a_seed_or_an_archive() {
+    let first = core_config(&s3_archive(0));
+
+    for (case, second, message) in [
+        ("shared seed", core_config(""), "same seed"),
+        ("shared archive", core_config_of(1, &s3_archive(0)), "archive"),
     ] {
-        import(&(before + &release(&config(0, ON_VOLUME)))).says("Wrote old");
+        let error = try_import(&[&first, &second], &[]).expect_err(case);
+
+        assert_contains(case, &error, message);
     }
-    for (text, words) in [
-        (long.clone() + &release(&config(0, "PEERPORT=1")), "line 31012: "),
-        (
-            long + &release(&config(0, "A")),
-            "line 31008: the config that begins here is not TOML: line 5",
-        ),
-        (
-            format!("a: {}{}", "[".repeat(65), "]".repeat(65)),
-            "more than 64 levels",
-        ),
-    ] {
-        let error = run(&[&text], &[]).err().expect(words);
-        assert!(error.contains(words), "{error}");
-    }
-    let endless = crate::commands::check::manifests::read(Path::new("/dev/zero")).unwrap_err();
-    assert!(format!("{:#}", anyhow::Error::from(endless)).contains("more than 67108864 bytes"));
+}
+
+fn long_document() -> String {
+    format!("kind: ConfigMap\nall: |\n{}", "  row\n".repeat(31_000))
 }
 
 #[test]
-fn a_field_of_another_type_causes_no_panic() {
-    let fields = [
+fn large_manifests_are_imported() {
+    for (case, preceding_yaml) in [
+        ("long document", long_document()),
+        ("many documents", "---\nkind: Role\n".repeat(1100)),
+        ("many aliases", format!("a: &a 1\nb: [{}]\n", "*a,".repeat(200))),
+    ] {
+        let text = preceding_yaml + &helm_release(&core_config(LEDGER_ON_VOLUME));
+
+        assert_contains(case, &import_case(case, &text).steps, "Wrote old");
+    }
+}
+
+#[test]
+fn error_names_the_right_line_after_a_long_document() {
+    let not_toml = "line 31008: the config that begins here is not TOML: line 5";
+
+    for (setting, expected) in [("PEERPORT=1", "line 31012: "), ("A", not_toml)] {
+        let text = long_document() + &helm_release(&core_config(setting));
+
+        let error = try_import(&[&text], &[]).expect_err(setting);
+
+        assert_contains(setting, &error, expected);
+    }
+}
+
+#[test]
+fn deeply_nested_yaml_is_refused() {
+    let text = format!("a: {}{}", "[".repeat(65), "]".repeat(65));
+
+    let error = try_import(&[&text], &[]).unwrap_err();
+
+    assert!(error.contains("more than 64 levels"), "{error}");
+}
+
+#[test]
+fn endless_file_is_refused_at_the_size_limit() {
+    let error = crate::commands::check::manifests::read(Path::new("/dev/zero")).unwrap_err();
+
+    assert!(format!("{:#}", anyhow::Error::from(error)).contains("more than 67108864 bytes"));
+}
+
+#[test]
+fn field_of_wrong_type_causes_no_panic() {
+    for field in [
         "network",
         "storage",
         "validatorConfig",
@@ -467,226 +369,191 @@ fn a_field_of_another_type_causes_no_panic() {
         "env",
         "database",
         "nodeType",
-    ];
-    for (field, value) in fields
-        .iter()
-        .flat_map(|field| [json!("a"), json!([1]), json!({ "a": 1 })].map(|value| (field, value)))
-    {
-        if let Err(error) = run(&[&stored(&json!({ *field: value }))], &[]) {
-            assert!(error.contains("line "), "{error}");
+    ] {
+        for value in [json!("a"), json!([1]), json!({ "a": 1 })] {
+            let node = stellar_k8s_node(&json!({ field: value }));
+
+            if let Err(error) = try_import(&[&node], &[]) {
+                assert_contains(&format!("{field}: {value}"), &error, "line ");
+            }
         }
     }
 }
 
 #[test]
-fn the_configs_of_one_home_domain_become_overlays() {
-    for differs in [false, true] {
-        let mut old = [0, 1, 2].map(|own| config(own, &bucket(own)));
-        if differs {
-            old[2] = old[2].replace(&key(11), &key(12));
+fn configs_of_one_home_domain_become_a_base_and_overlays() {
+    for (case, quorum_sets_differ) in [("same quorum set", false), ("different quorum sets", true)] {
+        let mut configs = [0, 1, 2].map(|validator| core_config_of(validator, &s3_archive(validator)));
+        if quorum_sets_differ {
+            configs[2] = configs[2].replace(&public_key(11), &public_key(12));
         }
-        let written = run(&old.each_ref().map(String::as_str), &[]).unwrap();
-        let base = written.object("base/node.yaml")["spec"].take();
-        assert_eq!(base["validatorConfig"]["quorumSet"].is_null(), differs);
-        for (own, old) in (0..).zip(&old) {
+
+        let output = try_import(&configs.each_ref().map(String::as_str), &[]).expect(case);
+
+        let base = output.object("base/node.yaml")["spec"].take();
+        let base_lacks_quorum_set = base["validatorConfig"]["quorumSet"].is_null();
+        assert_eq!(base_lacks_quorum_set, quorum_sets_differ, "{case}");
+        for (validator, config) in (0..).zip(&configs) {
+            let overlay = output.object(&format!("core-{validator}/node.yaml"));
             let mut spec = base.clone();
-            json_patch::merge(&mut spec, &written.object(&format!("core-{own}/node.yaml"))["spec"]);
-            assert_eq!(
-                spec["validatorConfig"]["history"]["commands"]["put"],
-                format!("aws s3 cp {{0}} s3://b/{own}/{{1}}")
-            );
-            assert_same_set(spec, old, own);
-            assert!(
-                written
-                    .read(&format!("core-{own}/secrets/seed.env"))
-                    .contains(&sample(own))
-            );
-            written.says(&format!("Point c{own}.example at"));
+            json_patch::merge(&mut spec, &overlay["spec"]);
+
+            let put = format!("aws s3 cp {{0}} s3://b/{validator}/{{1}}");
+            assert_eq!(spec["validatorConfig"]["history"]["commands"]["put"], put, "{case}");
+            assert_same_quorum_set(spec, config, validator);
+            let seed_file = output.read(&format!("core-{validator}/secrets/seed.env"));
+            assert_contains(case, &seed_file, &seeds::sample(validator));
+            assert_contains(case, &output.steps, &format!("Point c{validator}.example at"));
         }
     }
 }
 
-#[test]
-fn a_stellar_toml_names_the_validator() {
-    let published = format!(
+fn stellar_toml() -> String {
+    format!(
         "[DOCUMENTATION]\nORG_URL='https://o0.example'\n[[VALIDATORS]]\nALIAS='first'\nHOST='a.example'\nPUBLIC_KEY='{}'",
-        key(0)
-    );
-    let written = run(&[&published, &config(0, "")], &[]).unwrap();
-    written.says("Wrote first");
-    written.says("Point a.example at");
-    assert!(
-        run(&[&published], &[])
-            .err()
-            .unwrap()
-            .contains("the file is a stellar.toml")
-    );
+        public_key(0)
+    )
 }
 
 #[test]
-fn a_release_of_the_chart_keeps_its_pod_settings_and_its_service() {
-    let old = config(
-        0,
-        &format!("{ON_VOLUME}{}", archive_in("local", "/var/lib/stellar/history")),
-    );
-    let written = import(&release(
-        &old.replace(&format!("{} me", sample(0)), "$FILE:/secret/seed"),
-    ));
-    let spec = written.spec();
-    assert_eq!(
-        (&spec["version"], &spec["podLabels"]),
-        (&json!("27.1.0"), &json!({ "app": "old" }))
-    );
+fn stellar_toml_supplies_name_and_address_of_validator() {
+    let output = try_import(&[&stellar_toml(), &core_config("")], &[]).unwrap();
+
+    output.assert_printed("Wrote first");
+    output.assert_printed("Point a.example at");
+}
+
+#[test]
+fn stellar_toml_without_a_config_is_refused() {
+    let error = try_import(&[&stellar_toml()], &[]).unwrap_err();
+
+    assert!(error.contains("the file is a stellar.toml"), "{error}");
+}
+
+#[test]
+fn helm_release_keeps_its_pod_settings_and_service() {
+    let archive = local_archive("local", "/var/lib/stellar/history");
+    let old = core_config(&format!("{LEDGER_ON_VOLUME}{archive}"));
+    let with_seed_file = old.replace(&format!("{} me", seeds::sample(0)), "$FILE:/secret/seed");
+
+    let output = import(&helm_release(&with_seed_file));
+
+    let spec = output.spec();
+    assert_eq!(spec["version"], "27.1.0");
+    assert_eq!(spec["podLabels"], json!({ "app": "old" }));
     assert_eq!(spec["storage"], json!({ "size": "10Gi" }));
-    assert_eq!(
-        [written.config("seedSecretRef"), written.config("seedSecretKey")],
-        ["mine", "seed"]
-    );
-    assert_same_set(spec, &old, 0);
-    assert_eq!(written.object("service.yaml")["spec"]["ports"][1]["targetPort"], 11629);
-    assert!(written.read("configmap.yaml").contains("http://old.stellar.svc"));
-    for words in [
-        "get pvc ledger-old-0",
-        "pod/old-0 service/old poddisruptionbudget/old",
-        "the container exporter",
-    ] {
-        written.says(words);
-    }
-    assert!(!written.said.contains("rename.sh") && !written.said.contains("FILL_IN"));
+    assert_eq!(spec["validatorConfig"]["seedSecretRef"], "mine");
+    assert_eq!(spec["validatorConfig"]["seedSecretKey"], "seed");
+    assert_same_quorum_set(spec, &old, 0);
+    assert_eq!(output.object("service.yaml")["spec"]["ports"][1]["targetPort"], 11629);
+    assert!(output.read("configmap.yaml").contains("http://old.stellar.svc"));
+
+    output.assert_printed("get pvc ledger-old-0");
+    output.assert_printed("pod/old-0 service/old poddisruptionbudget/old");
+    output.assert_printed("the container exporter");
+    output.assert_not_printed("rename.sh");
+    output.assert_not_printed("FILL_IN");
 }
 
 #[test]
-fn a_ledger_outside_of_the_volume_is_not_handed_over() {
-    for paths in [
-        "",
-        "BUCKET_DIR_PATH='/var/lib/stellar/buckets'",
-        &ON_VOLUME.replace("/buckets", "/../buckets"),
-    ] {
-        let written = import(&release(&config(0, paths)));
-        written.says("has to catch up");
-        written.says("get pvc ledger-old-0");
-        assert!(!written.said.contains("delete pvc"));
+fn volume_is_not_reused_when_ledger_is_outside_it() {
+    #[rustfmt::skip]
+    let cases = [
+        ("default paths", ""),
+        ("only buckets on the volume", "BUCKET_DIR_PATH='/var/lib/stellar/buckets'"),
+        ("buckets above the volume", &LEDGER_ON_VOLUME.replace("/buckets", "/../buckets")),
+    ];
+    for (case, paths) in cases {
+        let steps = import_case(case, &helm_release(&core_config(paths))).steps;
+
+        assert_contains(case, &steps, "has to catch up");
+        assert_contains(case, &steps, "get pvc ledger-old-0");
+        assert_not_contains(case, &steps, "delete pvc");
     }
 }
 
 #[test]
-fn a_node_of_stellar_k8s_keeps_its_network_seed_and_database() {
-    let (phrase, url) = (
-        "Harbour ; 2026",
-        json!({ "secretKeyRef": { "name": "old-app", "key": "uri" } }),
-    );
+fn stellar_k8s_node_keeps_its_network_seed_and_database() {
+    let passphrase = "Harbour ; 2026";
+    let database = json!({ "secretKeyRef": { "name": "old-app", "key": "uri" } });
     let config = |fields: Value| json!({ "validatorConfig": fields });
     let seed = |source: Value| config(json!({ "seedSecretSource": source }));
-    let horizon = json!({ "nodeType": "Horizon", "validatorConfig": null, "managedDatabase": {}, "horizonConfig": { "stellarCoreUrl": "" } });
-    for (more, pointer, expected) in [
-        (
-            json!({ "network": "Custom", "customNetworkPassphrase": phrase }),
-            "/network",
-            json!(phrase),
-        ),
-        (
-            json!({ "network": { "custom": "a" }, "customNetworkPassphrase": phrase }),
-            "/network",
-            json!(phrase),
-        ),
-        (json!({ "network": phrase }), "/network", json!(phrase)),
-        (
-            json!({ "customNetworkPassphrase": phrase }),
-            "/network",
-            json!("testnet"),
-        ),
-        (json!({ "database": url }), "/validatorConfig/database", url.clone()),
-        (
-            json!({ "managedDatabase": {} }),
-            "/validatorConfig/database",
-            url.clone(),
-        ),
-        (
-            json!({ "historyMode": "Full" }),
-            "/validatorConfig/catchupComplete",
-            json!(true),
-        ),
-        (json!({}), "/storage", json!({ "size": "10Gi" })),
-        (
-            json!({}),
-            "/validatorConfig",
-            json!({ "seedSecretRef": "seed", "coreConfig": "CATCHUP_RECENT=60480\n" }),
-        ),
-        (
-            config(json!({ "knownPeers": "KNOWN_PEERS=['a']" })),
-            "/validatorConfig/knownPeers",
-            json!(["a"]),
-        ),
-        (
-            seed(json!({ "localRef": { "name": "a", "key": "b" } })),
-            "/validatorConfig/seedSecretKey",
-            json!("b"),
-        ),
-        (
-            seed(json!({ "externalRef": {} })),
-            "/validatorConfig/seedSecretRef",
-            json!("old-seed"),
-        ),
-        (
-            seed(json!({ "csiRef": { "secretProviderClassName": "a" } })),
-            "/validatorConfig/keySource",
-            json!("KMS"),
-        ),
-        (
-            horizon,
-            "/horizonConfig",
-            json!({ "databaseSecretRef": "old-app", "databaseSecretKey": "uri" }),
-        ),
-    ] {
-        let written = import(&stored(&more));
-        assert_eq!(written.spec().pointer(pointer), Some(&expected), "{more}");
-        assert_eq!(written.object("node.yaml")["metadata"], json!({ "name": "old" }));
-        for words in [
-            "spec.alerting",
-            "metadata.finalizers",
-            "docs/migration.md",
-            "kubectl -n theirs delete",
-        ] {
-            written.says(words);
-        }
+    let horizon = json!({
+        "nodeType": "Horizon", "validatorConfig": null, "managedDatabase": {}, "horizonConfig": { "stellarCoreUrl": "" },
+    });
+
+    #[rustfmt::skip]
+    let cases = [
+        ("custom network", json!({ "network": "Custom", "customNetworkPassphrase": passphrase }), "/network",
+            json!(passphrase)),
+        ("custom network as a map", json!({ "network": { "custom": "a" }, "customNetworkPassphrase": passphrase }),
+            "/network", json!(passphrase)),
+        ("passphrase as network", json!({ "network": passphrase }), "/network", json!(passphrase)),
+        ("unused passphrase", json!({ "customNetworkPassphrase": passphrase }), "/network", json!("testnet")),
+        ("external database", json!({ "database": database }), "/validatorConfig/database", database.clone()),
+        ("managed database", json!({ "managedDatabase": {} }), "/validatorConfig/database", database.clone()),
+        ("full history", json!({ "historyMode": "Full" }), "/validatorConfig/catchupComplete", json!(true)),
+        ("default storage", json!({}), "/storage", json!({ "size": "10Gi" })),
+        ("recent history", json!({}), "/validatorConfig",
+            json!({ "seedSecretRef": "seed", "coreConfig": "CATCHUP_RECENT=60480\n" })),
+        ("known peers as TOML", config(json!({ "knownPeers": "KNOWN_PEERS=['a']" })), "/validatorConfig/knownPeers",
+            json!(["a"])),
+        ("seed in a Secret", seed(json!({ "localRef": { "name": "a", "key": "b" } })), "/validatorConfig/seedSecretKey",
+            json!("b")),
+        ("external seed", seed(json!({ "externalRef": {} })), "/validatorConfig/seedSecretRef", json!("old-seed")),
+        ("seed from a CSI driver", seed(json!({ "csiRef": { "secretProviderClassName": "a" } })),
+            "/validatorConfig/keySource", json!("KMS")),
+        ("Horizon", horizon, "/horizonConfig", json!({ "databaseSecretRef": "old-app", "databaseSecretKey": "uri" })),
+    ];
+    for (case, old_fields, new_field, expected) in cases {
+        let output = import_case(case, &stellar_k8s_node(&old_fields));
+
+        assert_eq!(output.spec().pointer(new_field), Some(&expected), "{case}");
+        let metadata = &output.object("node.yaml")["metadata"];
+        assert_eq!(*metadata, json!({ "name": "old" }), "{case}");
+        assert_contains(case, &output.steps, "spec.alerting");
+        assert_contains(case, &output.steps, "metadata.finalizers");
+        assert_contains(case, &output.steps, "docs/migration.md");
+        assert_contains(case, &output.steps, "kubectl -n theirs delete");
     }
 }
 
 #[test]
-fn a_service_with_an_address_is_not_replaced() {
-    let written = import(&release(&config(0, ON_VOLUME)).replace("clusterIP: None", "type: LoadBalancer"));
-    assert!(!written.said.contains("service/old") && !written.root.path().join("service.yaml").exists());
+fn load_balancer_service_is_not_replaced() {
+    let release = helm_release(&core_config(LEDGER_ON_VOLUME)).replace("clusterIP: None", "type: LoadBalancer");
+
+    let output = import(&release);
+
+    output.assert_not_printed("service/old");
+    assert!(!output.directory.path().join("service.yaml").exists());
 }
 
 #[test]
-fn an_own_stateful_set_may_use_the_operators_names_and_paths() {
-    let mut set = parse_documents(
-        "pod.yaml",
-        include_str!("../../../manifests/samples/own-statefulsets/pod.yaml"),
-    )
-    .unwrap()
-    .remove(0);
+fn import_resolves_clashes_with_names_and_paths_of_the_operator() {
+    let sample = include_str!("../../../manifests/samples/own-statefulsets/pod.yaml");
+    let mut set = parse_documents("pod.yaml", sample).unwrap().remove(0);
     set["metadata"]["name"] = json!("core-1");
     let volumes = set["spec"]["template"]["spec"]["volumes"].as_array_mut().unwrap();
     volumes.push(json!({ "name": "seed", "secret": { "secretName": "core-1-seed" } }));
-    let data =
-        json!({ "stellar-core.cfg": include_str!("../../../manifests/samples/own-statefulsets/stellar-core.cfg") });
-    let config =
-        json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "sample-core-config" }, "data": data });
-    let written = import(&json!({ "apiVersion": "v1", "kind": "List", "items": [set, config] }).to_string());
-    assert_eq!(
-        written.spec()["volumeMounts"],
-        json!([{ "name": "own-seed", "mountPath": "/seed" }])
-    );
-    assert_eq!(written.config("seedSecretRef"), "core-1-seed-imported");
-    written.says("the mount at \"/tmp\"");
-    assert_eq!(written.said.matches("securityContext").count(), 1);
+    let config_map = json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "sample-core-config" },
+        "data": { "stellar-core.cfg": include_str!("../../../manifests/samples/own-statefulsets/stellar-core.cfg") },
+    });
+
+    let output = import(&json!({ "apiVersion": "v1", "kind": "List", "items": [set, config_map] }).to_string());
+
+    let renamed_mount = json!({ "name": "own-seed", "mountPath": "/seed" });
+    assert_eq!(output.spec()["volumeMounts"], json!([renamed_mount]));
+    assert_eq!(output.validator_field("seedSecretRef"), "core-1-seed-imported");
+    output.assert_printed("the mount at \"/tmp\"");
+    assert_eq!(output.steps.matches("securityContext").count(), 1);
 }
 
 #[test]
-fn what_the_webhook_added_to_a_joined_set_is_left_out() {
-    let written = import(include_str!("../../../tests/data/import/joined.yaml"));
-    let spec = written.spec().to_string();
+fn import_drops_what_webhook_added_to_user_managed_stateful_set() {
+    let output = import(include_str!("../../../tests/data/import/joined.yaml"));
+
+    let spec = output.spec().to_string();
     for added in [
         "KNOWN_PEERS",
         "stellar-operator-peers",
@@ -695,6 +562,6 @@ fn what_the_webhook_added_to_a_joined_set_is_left_out() {
         "11628",
     ] {
         assert!(!spec.contains(added), "{added}: {spec}");
-        written.omits(added);
+        output.assert_not_printed(added);
     }
 }

@@ -24,6 +24,8 @@ mod carried_tests;
 mod chart;
 mod config;
 mod dependencies;
+#[cfg(test)]
+mod fixtures;
 mod helm;
 mod hosts;
 #[cfg(test)]
