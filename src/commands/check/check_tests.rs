@@ -1,310 +1,319 @@
-//! Tests of `stellar-operator check`.
+//! Tests how `stellar-operator check` reads manifests, what it refuses, and how it prints its reports.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
+use serde_json::json;
+
 use crate::commands::check::*;
+use crate::core_config::Seed;
+use crate::util::seeds;
 
 const NODE: &str = "apiVersion: stellar.org/v1alpha1\nkind: StellarNode\nmetadata: {name: NAME}\nspec:\n  nodeType: \
                     Validator\n  network: testnet\n  version: '1'\n  validatorConfig: {seedSecretRef: seed, peerPort: PORT}\n";
+const PEER_PORT_FIELD: &str = "spec.validatorConfig.peerPort";
+const NO_FIELDS: [&str; 0] = [];
 
-fn node(name: &str, port: &str) -> String {
-    NODE.replace("NAME", name).replace("PORT", port)
+fn node(name: &str, peer_port: &str) -> String {
+    NODE.replace("NAME", name).replace("PORT", peer_port)
 }
 
-/// The reports on a text that holds nothing but manifests.
-fn checked(text: &str) -> Vec<Report> {
+fn valid_node() -> String {
+    node("a", "11625")
+}
+
+/// The peer port is invalid, because stellar-core uses it for HTTP.
+fn invalid_node() -> String {
+    node("a", "11626")
+}
+
+/// Returns a valid node with these YAML `fields` added to its `validatorConfig`.
+fn node_with_config(fields: &str) -> String {
+    valid_node().replace("seed,", &format!("seed, {fields},"))
+}
+
+/// Returns a valid node with this YAML `field` added to its spec.
+fn node_with_spec(field: &str) -> String {
+    valid_node().replace("nodeType:", &format!("{field}\n  nodeType:"))
+}
+
+/// Checks `text` as a file named `f`, and asserts that all its documents are manifests.
+fn reports_for(text: &str) -> Vec<Report> {
     let (reports, unreadable) = check(&[("f".to_owned(), text.to_owned())]);
     assert!(unreadable.is_empty(), "{unreadable:?}");
     reports
 }
 
-fn printed(text: &str) -> String {
+fn text_report(text: &str) -> String {
     let mut out = Vec::new();
-    report::write_text(&checked(text), &mut out).expect("written");
-    String::from_utf8(out).expect("text")
+    report::write_text(&reports_for(text), &mut out).unwrap();
+    String::from_utf8(out).unwrap()
 }
 
-fn fields(text: &str) -> Vec<Vec<String>> {
-    let reports = checked(text);
+/// Returns the fields with errors, as one list per object.
+fn error_fields(text: &str) -> Vec<Vec<String>> {
     let fields = |report: Report| report.errors.into_iter().map(|error| error.field).collect();
-    reports.into_iter().map(fields).collect()
+    reports_for(text).into_iter().map(fields).collect()
+}
+
+fn default_args(files: Vec<PathBuf>) -> CheckArgs {
+    CheckArgs {
+        files,
+        kustomize: false,
+        output: Output::Text,
+        strict: false,
+    }
+}
+
+/// Returns the exit code, and standard output followed by standard error.
+fn run(args: &CheckArgs) -> (ExitCode, String) {
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let code = args.run(&mut out, &mut err).unwrap();
+    (code, String::from_utf8([out, err].concat()).unwrap())
+}
+
+fn temp_file(content: impl AsRef<[u8]>) -> tempfile::NamedTempFile {
+    let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
+    std::fs::write(&file, content).unwrap();
+    file
 }
 
 #[test]
-fn a_label_to_join_that_has_no_effect_gets_a_warning() {
-    let guest = include_str!("../../../tests/data/own-statefulset.yaml").replace("NAME", "a");
+fn join_label_gets_warning_where_it_has_no_effect() {
+    let user_managed = include_str!("../../../tests/data/own-statefulset.yaml").replace("NAME", "a");
     let label = ", stellar.org/join: stellar-peers }";
     let service = format!("apiVersion: v1\nkind: Service\nmetadata:\n  labels: {{ a: b{label}\n");
-    for (text, warns) in [
-        (guest.replace("kind: StatefulSet", "kind: Deployment"), true),
-        (guest.replace("kind: StatefulSet", "kind: DaemonSet"), true),
-        (guest.replace("org/join", "org/jion"), true),
-        (
-            guest.replace(label, &format!(" }}\n      annotations: {{ a: b{label}")),
-            true,
-        ),
-        (guest.replace("managed-by: Helm", "managed-by: stellar-operator"), true),
-        (node(&format!("a, labels: {{ a: b{label}"), "11625"), true),
-        (format!("{guest}---\n{service}"), false),
-        (service, true),
-    ] {
-        assert_eq!(printed(&text).contains("has no effect"), warns, "{text}");
+
+    #[rustfmt::skip]
+    let cases = [
+        ("Deployment", user_managed.replace("kind: StatefulSet", "kind: Deployment"), true),
+        ("DaemonSet", user_managed.replace("kind: StatefulSet", "kind: DaemonSet"), true),
+        ("misspelt", user_managed.replace("org/join", "org/jion"), true),
+        ("as an annotation", user_managed.replace(label, &format!(" }}\n      annotations: {{ a: b{label}")), true),
+        ("operator's StatefulSet", user_managed.replace("managed-by: Helm", "managed-by: stellar-operator"), true),
+        ("StellarNode", node(&format!("a, labels: {{ a: b{label}"), "11625"), true),
+        ("Service beside a joined StatefulSet", format!("{user_managed}---\n{service}"), false),
+        ("Service alone", service, true),
+    ];
+    for (case, text, warns) in cases {
+        assert_eq!(text_report(&text).contains("has no effect"), warns, "{case}: {text}");
     }
 }
 
 #[test]
-fn yaml_and_json_of_many_documents() {
-    let port = "spec.validatorConfig.peerPort";
-    let pod = "apiVersion: v1\nkind: Pod\n";
-    let none: Vec<String> = Vec::new();
-    assert_eq!(
-        fields(&format!("---\n{}---\n{pod}", node("a", "11626"))),
-        [vec![port.to_owned()], none.clone()]
-    );
-    assert_eq!(fields(r#"{"kind":"Pod"} {"kind":"Pod"}"#), [none.clone(), none.clone()]);
-    assert_eq!(fields(r#"{"kind":"List","items":[{"kind":"Pod"}]}"#), [none]);
-    assert!(fields("").is_empty());
+fn each_yaml_or_json_document_gets_a_report() {
+    let yaml = format!("---\n{}---\napiVersion: v1\nkind: Pod\n", invalid_node());
+
+    assert_eq!(error_fields(&yaml), [vec![PEER_PORT_FIELD], vec![]]);
+    assert_eq!(error_fields(r#"{"kind":"Pod"} {"kind":"Pod"}"#), [NO_FIELDS, NO_FIELDS]);
+    assert_eq!(error_fields(r#"{"kind":"List","items":[{"kind":"Pod"}]}"#), [NO_FIELDS]);
+    assert!(error_fields("").is_empty());
 }
 
 #[test]
-fn what_the_schema_refuses_is_refused_here() {
-    let good = node("a", "11625");
-    let port = "spec.validatorConfig.peerPort";
-    for (text, field) in [
-        (good.replace("  network: testnet\n", ""), "spec.network"),
-        (good.replace("'1'", "26"), "spec.version"),
-        (
-            good.replace("nodeType: Validator", "nodeType: Validator\n  suspended: 'yes'"),
-            "spec.suspended",
-        ),
-        (
-            good.replace("nodeType: Validator", "nodeType: Validator\n  suspendd: true"),
-            "spec.suspendd",
-        ),
-        (
-            good.replace("seedSecretRef: seed", "seedSecretRef: seed, keySource: Vault"),
-            "spec.validatorConfig.keySource",
-        ),
-        (
-            good.replace("seedSecretRef: seed, ", ""),
-            "spec.validatorConfig.seedSecretRef",
-        ),
-        (good.replace("v1alpha1", "v1alpha9"), "apiVersion"),
-        (node("a", "70000"), port),
-        (node("a", "0"), port),
-        (node("a", "'11625'"), port),
-    ] {
-        assert_eq!(fields(&text), [vec![field.to_owned()]], "{text}");
+fn schema_violation_is_refused_at_its_field() {
+    let valid = valid_node();
+    #[rustfmt::skip]
+    let cases = [
+        ("missing field", valid.replace("  network: testnet\n", ""), "spec.network"),
+        ("number for a string", valid.replace("'1'", "26"), "spec.version"),
+        ("string for a boolean", valid.replace("nodeType: Validator", "nodeType: Validator\n  suspended: 'yes'"),
+            "spec.suspended"),
+        ("unknown field", valid.replace("nodeType: Validator", "nodeType: Validator\n  suspendd: true"),
+            "spec.suspendd"),
+        ("unknown enum value", valid.replace("seedSecretRef: seed", "seedSecretRef: seed, keySource: Vault"),
+            "spec.validatorConfig.keySource"),
+        ("missing nested field", valid.replace("seedSecretRef: seed, ", ""), "spec.validatorConfig.seedSecretRef"),
+        ("unknown API version", valid.replace("v1alpha1", "v1alpha9"), "apiVersion"),
+        ("port above the maximum", node("a", "70000"), PEER_PORT_FIELD),
+        ("port below the minimum", node("a", "0"), PEER_PORT_FIELD),
+        ("port in quotes", node("a", "'11625'"), PEER_PORT_FIELD),
+    ];
+    for (case, text, field) in cases {
+        assert_eq!(error_fields(&text), [[field]], "{case}");
     }
 }
 
 #[test]
-fn lists_of_any_kind_are_opened() {
-    let port = vec!["spec.validatorConfig.peerPort".to_owned()];
-    let list = |kind: &str| {
-        let item = node("a", "11626").replace('\n', "\n  ");
-        format!("apiVersion: v1\nkind: {kind}\nitems:\n- {item}")
-    };
-    assert_eq!(fields(&list("List")), std::slice::from_ref(&port));
-    assert_eq!(fields(&list("StellarNodeList")), [port]);
-    assert!(fields("{kind: List, items: null}").is_empty());
+fn items_of_any_list_kind_are_checked() {
+    let item = invalid_node().replace('\n', "\n  ");
+
+    for kind in ["List", "StellarNodeList"] {
+        let list = format!("apiVersion: v1\nkind: {kind}\nitems:\n- {item}");
+        assert_eq!(error_fields(&list), [[PEER_PORT_FIELD]], "{kind}");
+    }
+    assert!(error_fields("{kind: List, items: null}").is_empty());
 }
 
 #[test]
-fn kinds_of_other_groups_are_not_judged() {
-    let other = node("a", "11626").replace("stellar.org/v1alpha1", "example.org/v1");
-    let reports = checked(&format!("{other}---\n{}", node("b", "11626")));
-    assert!(
-        reports[0].warnings[0].contains("use stellar.org/v1alpha1"),
-        "{:?}",
-        reports[0].warnings
-    );
-    let said: Vec<_> = reports
-        .iter()
-        .map(|one| (one.document, one.judged, one.errors.len()))
-        .collect();
-    assert_eq!(said, [(1, false, 0), (2, true, 1)]);
+fn stellar_node_of_another_api_group_is_skipped_with_a_warning() {
+    let other_group = invalid_node().replace("stellar.org/v1alpha1", "example.org/v1");
+
+    let reports = reports_for(&format!("{other_group}---\n{}", node("b", "11626")));
+
+    let warning = &reports[0].warnings[0];
+    assert!(warning.contains("use stellar.org/v1alpha1"), "{warning}");
+    let summary = |report: &Report| (report.document, report.judged, report.errors.len());
+    let summaries: Vec<_> = reports.iter().map(summary).collect();
+    assert_eq!(summaries, [(1, false, 0), (2, true, 1)]);
 }
 
 #[test]
-fn a_line_names_file_document_object_and_field() {
-    let said = printed(&format!("kind: Pod\n---\n{}", node("a", "11626")));
-    assert!(said.contains("f: document 1: Pod : not checked"), "{said}");
-    assert!(
-        said.contains("f: document 2: StellarNode a: error: spec.validatorConfig.peerPort: 11626"),
-        "{said}"
-    );
+fn report_line_names_file_document_object_and_field() {
+    let output = text_report(&format!("kind: Pod\n---\n{}", invalid_node()));
+
+    assert!(output.contains("f: document 1: Pod : not checked"), "{output}");
+    let error = "f: document 2: StellarNode a: error: spec.validatorConfig.peerPort: 11626";
+    assert!(output.contains(error), "{output}");
 }
 
 #[test]
-fn what_a_quorum_set_stands_is_said() {
-    let said = printed(&node("a", "11625"));
-    assert!(
-        said.contains("f: document 1: StellarNode a: the quorum set of 4 tolerates"),
-        "{said}"
-    );
+fn report_states_how_many_failures_quorum_set_tolerates() {
+    let output = text_report(&valid_node());
+
+    let expected = "f: document 1: StellarNode a: the quorum set of 4 tolerates";
+    assert!(output.contains(expected), "{output}");
 }
 
 #[test]
-fn a_seed_used_twice_is_found_in_the_manifests_alone() {
-    let seed = vec!["spec.validatorConfig.seedSecretRef".to_owned()];
-    assert_eq!(
-        fields(&format!("{}---\n{}", node("a", "1111"), node("b", "1111"))),
-        [seed.clone(), seed]
-    );
+fn two_validators_with_one_seed_secret_are_both_refused() {
+    let fields = error_fields(&format!("{}---\n{}", node("a", "1111"), node("b", "1111")));
+
+    assert_eq!(fields, [["spec.validatorConfig.seedSecretRef"]; 2]);
 }
 
 #[test]
-fn what_is_no_manifest_is_an_error() {
-    for text in [
-        "a: [",
-        "just text",
-        "[]",
-        "metadata: {}",
-        "kind: Pod\nkind: Pod",
-        r#"{"kind":"Pod","kind":"Pod"}"#,
-    ] {
-        let good = ("g".to_owned(), "kind: Pod".to_owned());
-        let (reports, unreadable) = check(&[("f".to_owned(), text.to_owned()), good]);
-        assert_eq!(unreadable.len(), 1, "{text}");
-        let told = unreadable[0].to_string();
-        assert!(!told.contains("Options") && !told.contains('\n'), "{told}");
-        assert_eq!(reports.len(), 1, "the other file is checked");
+fn unreadable_file_gets_one_line_error_and_other_files_are_checked() {
+    let cases = [
+        ("syntax error", "a: ["),
+        ("plain text", "just text"),
+        ("list", "[]"),
+        ("no kind", "metadata: {}"),
+        ("duplicate YAML key", "kind: Pod\nkind: Pod"),
+        ("duplicate JSON key", r#"{"kind":"Pod","kind":"Pod"}"#),
+    ];
+    for (case, text) in cases {
+        let readable = ("g".to_owned(), "kind: Pod".to_owned());
+
+        let (reports, unreadable) = check(&[("f".to_owned(), text.to_owned()), readable]);
+
+        assert_eq!(unreadable.len(), 1, "{case}");
+        let error = unreadable[0].to_string();
+        // The YAML library's own advice to change its `Options` is useless to a user.
+        assert!(!error.contains("Options") && !error.contains('\n'), "{case}: {error}");
+        assert_eq!(reports.len(), 1, "{case}");
     }
 }
 
 #[test]
-fn a_template_is_called_one() {
+fn unrendered_helm_template_gets_advice_to_render_it() {
     let (_, unreadable) = check(&[("f".to_owned(), "kind: {{ .Values.kind }}".to_owned())]);
-    let said = unreadable[0].to_string();
-    assert!(said.contains("line 1") && said.contains("helm template"), "{said}");
+
+    let error = unreadable[0].to_string();
+    assert!(error.contains("line 1") && error.contains("helm template"), "{error}");
 }
 
 #[test]
-fn what_other_programs_write_gets_the_line_to_write() {
-    let good = node("a", "11625").replace("testnet", "Ours ; 2026");
-    for (there, written, line) in [
-        (
-            "network: Ours ; 2026",
-            "network: {custom: Ours ; 2026}",
-            "set network: \"Ours ; 2026\"",
-        ),
-        (
-            "network: Ours ; 2026",
-            "network: custom\n  customNetworkPassphrase: Ours ; 2026",
-            "set network: \"Ours ; 2026\"",
-        ),
-        (
-            "nodeType:",
-            "storage: {mode: Local}\n  nodeType:",
-            "use one of \"PersistentVolume\", \"EmptyDir\"",
-        ),
-        (
-            "nodeType:",
-            "storage: {storageClassName: fast}\n  nodeType:",
-            "did you mean storageClass?",
-        ),
-        (
-            "nodeType:",
-            "probes: {liveness: {periodSeconds: 9}}\n  nodeType:",
-            "use exactly one of exec, httpGet, tcpSocket and grpc",
-        ),
-        (
-            "  version: '1'\n",
-            "",
-            "this required field is missing. Tag of the container image",
-        ),
-        (
-            "seedSecretRef: seed,",
-            "seedSecretRef: seed, quorumSet: 'G1, G2',",
-            "begins with [QUORUM_SET]",
-        ),
-    ] {
-        let said = printed(&good.replace(there, written));
-        assert!(said.contains(line) && !said.contains("cannot be read"), "{said}");
+fn syntax_of_other_operators_gets_advice_on_what_to_write() {
+    let private_node = valid_node().replace("testnet", "Ours ; 2026");
+    #[rustfmt::skip]
+    let cases = [
+        ("network as a map", "network: Ours ; 2026", "network: {custom: Ours ; 2026}", "set network: \"Ours ; 2026\""),
+        ("separate passphrase", "network: Ours ; 2026", "network: custom\n  customNetworkPassphrase: Ours ; 2026",
+            "set network: \"Ours ; 2026\""),
+        ("unknown storage mode", "nodeType:", "storage: {mode: Local}\n  nodeType:",
+            "use one of \"PersistentVolume\", \"EmptyDir\""),
+        ("Kubernetes' field name", "nodeType:", "storage: {storageClassName: fast}\n  nodeType:",
+            "did you mean storageClass?"),
+        ("probe without handler", "nodeType:", "probes: {liveness: {periodSeconds: 9}}\n  nodeType:",
+            "use exactly one of exec, httpGet, tcpSocket and grpc"),
+        ("no version", "  version: '1'\n", "", "this required field is missing. Tag of the container image"),
+        ("quorum set as a list of keys", "seedSecretRef: seed,", "seedSecretRef: seed, quorumSet: 'G1, G2',",
+            "begins with [QUORUM_SET]"),
+    ];
+    for (case, from, to, advice) in cases {
+        let output = text_report(&private_node.replace(from, to));
+
+        assert!(output.contains(advice), "{case}: {output}");
+        assert!(!output.contains("cannot be read"), "{case}: {output}");
     }
-    // With a quorum set, too, that is the only error.
-    let map = group(4).replace(r#""network":"Ours ; 2026""#, r#""network":{"custom":"Ours ; 2026"}"#);
-    assert_eq!(fields(&map), vec![vec!["spec.network"]; 4]);
 }
 
 #[test]
-fn the_exit_code_says_which() {
-    let directory = tempfile::tempdir().expect("a directory");
-    for (text, code) in [
-        (node("a", "11625"), 0),
-        (node("a", "11626"), EXIT_INVALID),
-        ("a: [".to_owned(), EXIT_UNREADABLE),
+fn network_as_a_map_causes_no_further_error_in_quorum_set() {
+    let nodes = shared_quorum_group(4).replace(r#""network":"Ours ; 2026""#, r#""network":{"custom":"Ours ; 2026"}"#);
+
+    assert_eq!(error_fields(&nodes), [["spec.network"]; 4]);
+}
+
+#[test]
+fn exit_code_distinguishes_valid_invalid_and_unreadable_files() {
+    for (case, text, expected) in [
+        ("valid", valid_node(), 0),
+        ("invalid", invalid_node(), EXIT_INVALID),
+        ("unreadable", "a: [".to_owned(), EXIT_UNREADABLE),
     ] {
-        let file = directory.path().join("f.yaml");
-        std::fs::write(&file, text).expect("written");
-        for output in [Output::Text, Output::Json, Output::Github] {
-            let args = CheckArgs {
-                files: vec![file.clone()],
-                kustomize: false,
-                output,
-                strict: false,
-            };
-            let got = args.run(&mut Vec::new(), &mut Vec::new()).expect("written");
-            assert_eq!(got, ExitCode::from(code));
+        let file = temp_file(text);
+        let mut args = default_args(vec![file.path().to_owned()]);
+
+        for format in [Output::Text, Output::Json, Output::Github] {
+            args.output = format;
+            assert_eq!(run(&args).0, ExitCode::from(expected), "{case}, {format:?}");
         }
     }
 }
 
 #[test]
-fn what_a_terminal_obeys_is_written_as_text() {
-    let said = printed(&node("a", "11626").replace("{name: a}", r#"{name: "a\e[2Jb"}"#));
-    assert!(said.contains(r"a\u{1b}[2Jb") && !said.contains('\u{1b}'), "{said:?}");
+fn report_escapes_terminal_control_characters() {
+    let output = text_report(&invalid_node().replace("{name: a}", r#"{name: "a\e[2Jb"}"#));
+
+    assert!(
+        output.contains(r"a\u{1b}[2Jb") && !output.contains('\u{1b}'),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn strict_counts_a_warning_as_an_error() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let file = directory.path().join("f.yaml");
-    std::fs::write(&file, node("a", "11625").replace("testnet", "tesnet")).expect("written");
-    for (strict, code) in [(false, 0), (true, EXIT_INVALID)] {
-        let args = CheckArgs {
-            files: vec![file.clone(), directory.path().join("g.yaml")],
-            kustomize: false,
-            output: Output::Text,
-            strict,
-        };
-        let all = args.run(&mut Vec::new(), &mut Vec::new()).expect("written");
-        assert_eq!(all, ExitCode::from(EXIT_UNREADABLE), "there is no g.yaml");
-        let args = CheckArgs {
-            files: vec![file.clone()],
-            ..args
-        };
-        let got = args.run(&mut Vec::new(), &mut Vec::new()).expect("written");
-        assert_eq!(got, ExitCode::from(code));
+    let file = temp_file(valid_node().replace("testnet", "tesnet"));
+
+    for (strict, expected) in [(false, 0), (true, EXIT_INVALID)] {
+        let mut args = default_args(vec![file.path().to_owned()]);
+        args.strict = strict;
+        assert_eq!(run(&args).0, ExitCode::from(expected), "strict: {strict}");
+
+        // A missing file takes precedence.
+        args.files.push(file.path().with_extension("missing.yaml"));
+        assert_eq!(run(&args).0, ExitCode::from(EXIT_UNREADABLE), "strict: {strict}");
     }
 }
 
 #[test]
-fn a_stateful_set_of_another_program_is_not_judged() {
+fn unrelated_stateful_set_is_reported_as_not_checked() {
     let set = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: a}\n";
-    assert!(printed(set).contains("StatefulSet a: not checked"));
+
+    assert!(text_report(set).contains("StatefulSet a: not checked"));
 }
 
 #[test]
-fn an_annotation_names_file_and_object() {
-    let mut out = Vec::new();
+fn github_annotation_names_file_and_object() {
     let (reports, unreadable) = check(&[
-        ("a,b.yaml".to_owned(), node("a", "11626")),
+        ("a,b.yaml".to_owned(), invalid_node()),
         ("c.yaml".to_owned(), "a: [".to_owned()),
     ]);
-    report::write_github_annotations(&reports, &unreadable, &mut out).expect("written");
-    let said = String::from_utf8(out).expect("text");
-    let begins = "::error file=a%2Cb.yaml,title=StellarNode a::spec.validatorConfig.peerPort: 11626";
-    assert!(said.starts_with(begins), "{said}");
-    assert!(
-        said.contains("::error::c.yaml: neither YAML nor JSON: line 1"),
-        "{said}"
-    );
+
+    let mut out = Vec::new();
+    report::write_github_annotations(&reports, &unreadable, &mut out).unwrap();
+
+    let output = String::from_utf8(out).unwrap();
+    let field_error = "::error file=a%2Cb.yaml,title=StellarNode a::spec.validatorConfig.peerPort: 11626";
+    assert!(output.starts_with(field_error), "{output}");
+    let parse_error = "::error::c.yaml: neither YAML nor JSON: line 1";
+    assert!(output.contains(parse_error), "{output}");
 }
 
-/// The StellarNodes of a group whose common text lists each of them.
-fn group(count: u8) -> String {
+/// Returns `count` StellarNodes with the same `quorumSet`, which lists all of them as `core-1`, `core-2` and so on.
+fn shared_quorum_group(count: u8) -> String {
     let mut text = "[[HOME_DOMAINS]]\nHOME_DOMAIN='x.org'\nQUALITY='MEDIUM'\n".to_owned();
     for number in 1..=count {
         let key = stellar_strkey::ed25519::PublicKey([number; 32]).to_string();
@@ -314,9 +323,8 @@ fn group(count: u8) -> String {
         );
     }
     let node = |number: u8| {
-        let config =
-            serde_json::json!({ "seedSecretRef": format!("seed-{number}"), "homeDomain": "x.org", "quorumSet": text });
-        serde_json::json!({
+        let config = json!({ "seedSecretRef": format!("seed-{number}"), "homeDomain": "x.org", "quorumSet": text });
+        json!({
             "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": format!("validator-{number}") },
             "spec": { "nodeType": "Validator", "network": "Ours ; 2026", "version": "26.1.0", "validatorConfig": config },
         })
@@ -326,189 +334,191 @@ fn group(count: u8) -> String {
 }
 
 #[test]
-fn one_text_for_a_group_is_judged_as_each_of_its_pods_judges_it() {
-    for report in checked(&group(4)) {
+fn shared_quorum_set_counts_each_validator_once() {
+    for report in reports_for(&shared_quorum_group(4)) {
         assert_eq!(report.errors, []);
-        let tolerance = report.tolerance.expect("a tolerance");
+        let tolerance = report.tolerance.unwrap();
         assert_eq!((tolerance.validators, tolerance.failures), (4, 1));
     }
-    for report in checked(&group(2)) {
-        let begins = "spec.validatorConfig.quorumSet: a validator that is listed in this quorum set";
-        let refused = report.warnings.iter().filter(|warning| warning.starts_with(begins));
-        assert!(
-            report.errors.is_empty() && refused.count() == 1,
-            "{:?}",
-            report.warnings
-        );
+}
+
+/// stellar-core refuses a set of only two validators. It accepts the same text for a third node that is not listed.
+#[test]
+fn too_small_quorum_set_is_an_error_only_if_it_lists_the_node_by_name() {
+    let pair = shared_quorum_group(2);
+    let start = "spec.validatorConfig.quorumSet: a validator that is listed in this quorum set";
+    for report in reports_for(&pair) {
+        assert_eq!(report.errors, []);
+        let matching = report.warnings.iter().filter(|warning| warning.starts_with(start));
+        assert_eq!(matching.count(), 1, "{:?}", report.warnings);
     }
-    // Alone, it may be a third one that the text does not list, unless an entry has its name.
-    let two = group(2);
-    let one = two.split_inclusive("}}").next().expect("the first");
-    assert_eq!(fields(one), [Vec::<String>::new()]);
-    assert_eq!(
-        fields(&one.replace("core-1", "validator-1")),
-        [["spec.validatorConfig.quorumSet"]]
-    );
+
+    let first_node = pair.split_inclusive("}}").next().unwrap();
+    assert_eq!(error_fields(first_node), [NO_FIELDS]);
+
+    let listed_by_name = first_node.replace("core-1", "validator-1");
+    assert_eq!(error_fields(&listed_by_name), [["spec.validatorConfig.quorumSet"]]);
 }
 
 #[test]
-fn a_report_is_bounded_as_an_answer_of_the_webhook_is() {
-    let sidecars = format!("sidecars: [{}]\n  nodeType:", "{},".repeat(15_000));
-    let said = printed(&node("a", "11625").replace("nodeType:", &sidecars));
-    assert!(said.len() < 20_000 && said.contains("more problems"), "{}", said.len());
+fn report_is_truncated_when_object_has_many_errors() {
+    let output = text_report(&node_with_spec(&format!("sidecars: [{}]", "{},".repeat(15_000))));
+
+    assert!(output.len() < 20_000, "{} bytes", output.len());
+    assert!(output.contains("more problems"), "{output}");
 }
 
-/// Exit code and output of the command for these files, or for their directory.
-fn run_on(files: &[(&str, &[u8])], as_directory: bool) -> (ExitCode, String) {
-    let directory = tempfile::tempdir().expect("a directory");
-    let paths = files.iter().map(|(name, bytes)| {
-        std::fs::write(directory.path().join(name), bytes).expect("written");
-        directory.path().join(name)
-    });
-    let paths = paths.collect();
-    let args = CheckArgs {
-        files: if as_directory {
-            vec![directory.path().to_owned()]
-        } else {
-            paths
-        },
-        kustomize: false,
-        output: Output::Text,
-        strict: false,
-    };
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let code = args.run(&mut out, &mut err).expect("written");
-    (code, String::from_utf8([out, err].concat()).expect("text"))
+/// Runs the command on a directory with these files, given as name and content.
+fn run_on_directory(files: &[(&str, &str)]) -> (ExitCode, String) {
+    let directory = tempfile::tempdir().unwrap();
+    for (name, content) in files {
+        std::fs::write(directory.path().join(name), content).unwrap();
+    }
+    run(&default_args(vec![directory.path().to_owned()]))
 }
 
 #[test]
-fn a_file_is_read_in_each_encoding_that_kubectl_reads() {
-    let text = format!("\u{feff}# Mühle\n{}", node("a", "11625")).replace('\n', "\r\n");
+fn file_is_read_in_each_encoding_that_kubectl_reads() {
+    let text = format!("\u{feff}# Mühle\n{}", valid_node()).replace('\n', "\r\n");
     let units = || text.encode_utf16();
-    let windows_1252 = [b"# M\xfchle\n", node("a", "11625").as_bytes()].concat();
-    for bytes in [
-        text.as_bytes().to_vec(),
-        units().flat_map(u16::to_le_bytes).collect(),
-        units().flat_map(u16::to_be_bytes).collect(),
-        windows_1252,
+    let windows_1252 = [b"# M\xfchle\n", valid_node().as_bytes()].concat();
+
+    for (encoding, bytes) in [
+        ("UTF-8", text.as_bytes().to_vec()),
+        ("UTF-16LE", units().flat_map(u16::to_le_bytes).collect()),
+        ("UTF-16BE", units().flat_map(u16::to_be_bytes).collect()),
+        ("Windows-1252", windows_1252),
     ] {
-        let (code, said) = run_on(&[("f.yaml", &bytes)], false);
-        assert!(code == ExitCode::SUCCESS && said.contains("a: fine"), "{said}");
+        let file = temp_file(bytes);
+
+        let (code, output) = run(&default_args(vec![file.path().to_owned()]));
+
+        assert_eq!(code, ExitCode::SUCCESS, "{encoding}: {output}");
+        assert!(output.contains("a: fine"), "{encoding}: {output}");
     }
 }
 
 #[test]
-fn a_directory_stands_for_its_manifests_and_no_object_is_an_error() {
-    let (good, bad) = (node("a", "11625"), node("b", "11626").replace("seed,", "other,"));
-    let files = [("a.yml", good.as_bytes()), ("notes.txt", b"["), ("empty.yaml", b"")];
-    assert_eq!(run_on(&files, true).0, ExitCode::SUCCESS);
-    assert_eq!(
-        run_on(&[files[0], ("b.yaml", bad.as_bytes())], true).0,
-        EXIT_INVALID.into()
-    );
-    for (files, as_directory, words) in [
-        (&files[1..2], true, "no file that ends"),
-        (&files[2..], false, "no object"),
+fn directory_argument_checks_only_its_manifest_files() {
+    let valid = valid_node();
+    let invalid = node("b", "11626").replace("seed,", "other,");
+
+    let (code, output) = run_on_directory(&[("a.yml", &valid), ("notes.txt", "["), ("empty.yaml", "")]);
+    assert_eq!(code, ExitCode::SUCCESS, "{output}");
+
+    let (code, output) = run_on_directory(&[("a.yml", &valid), ("b.yaml", &invalid)]);
+    assert_eq!(code, EXIT_INVALID.into(), "{output}");
+}
+
+#[test]
+fn input_without_objects_or_with_a_kustomization_is_unreadable() {
+    let empty_file = temp_file("");
+    let empty_file_args = default_args(vec![empty_file.path().to_owned()]);
+    let valid = valid_node();
+    let kustomization = [("a.yml", valid.as_str()), ("kustomization.yaml", "resources: [a.yml]")];
+
+    for (case, (code, output), message) in [
         (
-            &[files[0], ("kustomization.yaml", b"resources: [a.yml]")],
-            true,
-            "kubectl kustomize",
+            "no manifest",
+            run_on_directory(&[("notes.txt", "[")]),
+            "no file that ends",
         ),
+        ("empty file", run(&empty_file_args), "no object"),
+        ("kustomization", run_on_directory(&kustomization), "kubectl kustomize"),
     ] {
-        let (code, said) = run_on(files, as_directory);
-        assert!(code == EXIT_UNREADABLE.into() && said.contains(words), "{said}");
+        assert_eq!(code, EXIT_UNREADABLE.into(), "{case}: {output}");
+        assert!(output.contains(message), "{case}: {output}");
     }
 }
 
 #[test]
-fn a_wrong_kind_and_bad_metadata_are_refused() {
-    let good = node("a", "11625");
-    for (there, written, field) in [
-        ("kind: StellarNode", "kind: Stellarnode", "kind"),
-        ("stellar.org/v1alpha1", "v1alpha1", "apiVersion"),
-        ("stellar.org/", "Stellar.org/", "apiVersion"),
-        ("apiVersion: stellar.org/v1alpha1\n", "", "apiVersion"),
-        ("name: a", "namespace: b", "metadata.name"),
-        ("name: a", "name: 1", "metadata.name"),
-        ("name: a", "name: a, namespace: B", "metadata.namespace"),
-        ("name: a", "name: a, lables: {b: c}", "metadata.lables"),
-        ("name: a", "name: a, labels: [b]", "metadata.labels"),
-        ("name: a", "name: a, labels: {b: c d}", "metadata.labels[b]"),
-        ("name: a", "name: a, annotations: {b: true}", "metadata.annotations[b]"),
-    ] {
-        assert_eq!(fields(&good.replace(there, written)), [[field]], "{written}");
+fn wrong_kind_api_version_or_metadata_is_refused() {
+    #[rustfmt::skip]
+    let cases = [
+        ("misspelt kind", "kind: StellarNode", "kind: Stellarnode", "kind"),
+        ("no API group", "stellar.org/v1alpha1", "v1alpha1", "apiVersion"),
+        ("misspelt API group", "stellar.org/", "Stellar.org/", "apiVersion"),
+        ("no apiVersion", "apiVersion: stellar.org/v1alpha1\n", "", "apiVersion"),
+        ("no name", "name: a", "namespace: b", "metadata.name"),
+        ("numeric name", "name: a", "name: 1", "metadata.name"),
+        ("invalid namespace", "name: a", "name: a, namespace: B", "metadata.namespace"),
+        ("unknown field", "name: a", "name: a, lables: {b: c}", "metadata.lables"),
+        ("labels as a list", "name: a", "name: a, labels: [b]", "metadata.labels"),
+        ("invalid label", "name: a", "name: a, labels: {b: c d}", "metadata.labels[b]"),
+        ("boolean annotation", "name: a", "name: a, annotations: {b: true}", "metadata.annotations[b]"),
+    ];
+    for (case, from, to, field) in cases {
+        assert_eq!(error_fields(&valid_node().replace(from, to)), [[field]], "{case}");
     }
 }
 
 #[test]
-fn a_generated_set_has_the_validators_of_its_group() {
+fn generated_quorum_set_counts_only_validators_of_the_same_network() {
     let member = |name: &str, network: &str| {
         let text = node(name, "11625").replace("seed,", &format!("{name}, quorum: {{from: Group}},"));
         text.replace("testnet", network) + "---\n"
     };
     let ours = ["a", "b", "c", "d"].map(|name| member(name, "Ours ; 2026")).concat();
-    let said = printed(&(ours + &member("e", "Theirs ; 2026")));
-    assert!(said.contains("a: the quorum set of 4 tolerates 1 failure"), "{said}");
-    assert!(said.contains("e: the quorum set of 1 tolerates no failure"), "{said}");
+
+    let output = text_report(&(ours + &member("e", "Theirs ; 2026")));
+
+    assert!(
+        output.contains("a: the quorum set of 4 tolerates 1 failure"),
+        "{output}"
+    );
+    assert!(
+        output.contains("e: the quorum set of 1 tolerates no failure"),
+        "{output}"
+    );
 }
 
 #[test]
-fn a_seed_is_not_printed_wherever_it_was_pasted() {
-    let seed = stellar_strkey::ed25519::PrivateKey([7; 32]).as_unredacted().to_string();
-    for place in ["seedSecretRef: seed", "name: a", "network: testnet", "peerPort: 11625"] {
-        let (field, _) = place.split_once(' ').expect("a value");
-        let said = printed(&node("a", "11625").replace(place, &format!("{field} {}", seed.as_str())));
-        assert!(
-            said.contains("a secret seed") && !said.contains(&seed.as_str()[..20]),
-            "{said}"
-        );
+fn seed_pasted_into_a_field_is_reported_without_being_printed() {
+    let seed = seeds::sample(7);
+
+    for line in ["seedSecretRef: seed", "name: a", "network: testnet", "peerPort: 11625"] {
+        let (field, _) = line.split_once(' ').unwrap();
+
+        let output = text_report(&valid_node().replace(line, &format!("{field} {seed}")));
+
+        assert!(output.contains("a secret seed"), "{field} {output}");
+        assert!(!output.contains(&seed[..20]), "{field} {output}");
     }
 }
 
 #[test]
-fn a_setting_without_its_effect_gets_a_warning_and_no_error() {
-    for (there, written, words) in [
-        (
-            "seed,",
-            "seed, historyArchiveUrls: ['https://a.example.org'],",
-            "unused without",
-        ),
-        ("seed,", "seed, coreConfig: 'RUN_STANDALONE=true',", "takes no part"),
-        (
-            "seed,",
-            "seed, coreConfig: 'PRIORITY_LIST=1',",
-            "is not a key of stellar-core",
-        ),
-        (
-            "seed,",
-            "seed, history: {publish: Commands, commands: {get: a $B, put: a}},",
-            "no shell",
-        ),
-        ("nodeType:", "storage: {size: '100'}\n  nodeType:", "less than 1Mi"),
-        (
-            "nodeType:",
-            "resources: {limits: {memory: 512m}}\n  nodeType:",
-            "less than 1Mi",
-        ),
-    ] {
-        let said = printed(&node("a", "11625").replace(there, written));
-        assert!(said.contains(words) && !said.contains("error:"), "{said}");
+fn ineffective_setting_gets_a_warning_and_no_error() {
+    let shell_variable = "history: {publish: Commands, commands: {get: a $B, put: a}}";
+    #[rustfmt::skip]
+    let cases = [
+        ("unused archive", node_with_config("historyArchiveUrls: ['https://a.example.org']"), "unused without"),
+        ("standalone mode", node_with_config("coreConfig: 'RUN_STANDALONE=true'"), "takes no part"),
+        ("unknown key", node_with_config("coreConfig: 'PRIORITY_LIST=1'"), "is not a key of stellar-core"),
+        ("shell variable", node_with_config(shell_variable), "no shell"),
+        ("size without a unit", node_with_spec("storage: {size: '100'}"), "less than 1Mi"),
+        ("memory in millibytes", node_with_spec("resources: {limits: {memory: 512m}}"), "less than 1Mi"),
+    ];
+    for (case, text, warning) in cases {
+        let output = text_report(&text);
+
+        assert!(output.contains(warning), "{case}: {output}");
+        assert!(!output.contains("error:"), "{case}: {output}");
     }
 }
 
-/// A validator of a private network with a generated quorum set, and with `more` in its `validatorConfig`.
-fn generated(number: usize, more: &str) -> String {
+/// A validator of a private network with a generated quorum set, and with these fields in its `validatorConfig`.
+fn generated_quorum_node(number: usize, config_fields: &str) -> String {
     let node = node(
         &format!("v{number}"),
-        &format!("11625, quorum: {{from: Group}}, {more}"),
+        &format!("11625, quorum: {{from: Group}}, {config_fields}"),
     );
     let node = node.replace("testnet", "Ours ; 2026").replace("'1'", "27.1.0");
     format!("---\n{}", node.replace("Ref: seed", &format!("Ref: seed-{number}")))
 }
 
 #[test]
-fn a_number_or_a_time_in_another_form_gets_its_unit_or_an_example() {
-    for (upgrades, words) in [
+fn malformed_upgrade_value_gets_its_unit_or_an_example() {
+    for (upgrades, advice) in [
         ("baseReserve: 0.5", "baseReserve: 0.5 is not a whole number of stroops"),
         (
             "baseFee: 100 stroops",
@@ -520,11 +530,18 @@ fn a_number_or_a_time_in_another_form_gets_its_unit_or_an_example() {
         ("time: '2037-01-20T17:00Z'", "use a value such as 2027-01-20T17:00:00Z"),
         ("time: tomorrow", "use a value such as 2027-01-20T17:00:00Z"),
     ] {
-        let text = generated(1, &format!("upgrades: {{{upgrades}}}"));
-        let said = printed(&text);
-        assert!(said.contains(words) && fields(&text)[0].len() == 1, "{said}");
+        let text = generated_quorum_node(1, &format!("upgrades: {{{upgrades}}}"));
+
+        let output = text_report(&text);
+
+        assert!(output.contains(advice), "{upgrades}: {output}");
+        assert_eq!(error_fields(&text)[0].len(), 1, "{upgrades}: {output}");
     }
-    for (there, written, unit) in [
+}
+
+#[test]
+fn number_with_a_suffix_gets_error_that_names_its_unit() {
+    for (from, to, unit) in [
         ("from: Group", "from: Group, thresholdPercent: 67%", "percent"),
         (
             "nodeType:",
@@ -532,99 +549,118 @@ fn a_number_or_a_time_in_another_form_gets_its_unit_or_an_example() {
             "seconds",
         ),
     ] {
-        let said = printed(&generated(1, "").replace(there, written));
-        assert!(said.contains(&format!("is not a whole number of {unit}")), "{said}");
+        let output = text_report(&generated_quorum_node(1, "").replace(from, to));
+
+        let expected = format!("is not a whole number of {unit}");
+        assert!(output.contains(&expected), "{unit}: {output}");
     }
 }
 
 #[test]
-fn new_validators_must_agree_on_the_testing_keys() {
-    let fast = "coreConfig: ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING=true";
+fn new_validators_must_agree_on_accelerated_time() {
+    let accelerated = "coreConfig: ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING=true";
+
     for count in [2, 6] {
-        for choice in 0..1_usize << count {
-            let config = |number: usize| if choice >> number & 1 == 1 { fast } else { "" };
-            let text: String = (0..count).map(|number| generated(number, config(number))).collect();
-            let agree = choice == 0 || choice.count_ones() as usize == count;
-            assert_eq!(fields(&text).concat().is_empty(), agree, "{choice:b}");
+        // Each bit of `mask` accelerates one validator.
+        for mask in 0..1_usize << count {
+            let config = |number: usize| if mask >> number & 1 == 1 { accelerated } else { "" };
+            let nodes = (0..count).map(|number| generated_quorum_node(number, config(number)));
+
+            let fields = error_fields(&nodes.collect::<String>()).concat();
+
+            let all_agree = mask == 0 || mask.count_ones() as usize == count;
+            assert_eq!(fields.is_empty(), all_agree, "{count} validators, mask {mask:b}");
         }
     }
 }
 
 #[test]
-fn a_generated_quorum_set_has_at_most_100_validators() {
-    let hundred: String = (1..=100).map(|number| generated(number, "")).collect();
-    let last = generated(101, "");
-    let suspended = last.replace("nodeType:", "suspended: true\n  nodeType:");
-    assert_eq!(fields(&format!("{hundred}{suspended}")).concat(), [""; 0]);
+fn generated_quorum_set_allows_at_most_100_active_validators() {
+    let hundred: String = (1..=100).map(|number| generated_quorum_node(number, "")).collect();
+    let active = generated_quorum_node(101, "");
+    let suspended = active.replace("nodeType:", "suspended: true\n  nodeType:");
+
+    assert_eq!(error_fields(&format!("{hundred}{suspended}")).concat(), NO_FIELDS);
     assert_eq!(
-        fields(&format!("{hundred}{last}"))[100],
+        error_fields(&format!("{hundred}{active}"))[100],
         ["spec.validatorConfig.quorum"]
     );
 }
 
 #[test]
-fn the_parent_of_overlays_is_no_kustomization() {
-    let parent = tempfile::tempdir().expect("a directory");
-    std::fs::create_dir(parent.path().join("one")).expect("a directory");
-    std::fs::write(parent.path().join("one/Kustomization"), "").expect("written");
-    let plainly = list_files(parent.path()).expect_err("it has no manifest");
-    assert!(plainly.to_string().contains("add -k"), "{plainly}");
-    let rendered = render_kustomization(parent.path()).expect_err("it is no kustomization");
-    assert!(rendered.to_string().contains("no kustomization.yaml"), "{rendered}");
+fn parent_directory_of_overlays_is_refused_with_and_without_kustomize() {
+    let parent = tempfile::tempdir().unwrap();
+    std::fs::create_dir(parent.path().join("overlay")).unwrap();
+    std::fs::write(parent.path().join("overlay/Kustomization"), "").unwrap();
+
+    let error = list_files(parent.path()).unwrap_err();
+    assert!(error.to_string().contains("add -k"), "{error}");
+
+    let error = render_kustomization(parent.path()).unwrap_err();
+    assert!(error.to_string().contains("no kustomization.yaml"), "{error}");
 }
 
 #[test]
-fn a_declared_key_is_compared_with_the_seed() {
-    let [seed, other] = [(); 2].map(|()| crate::core_config::Seed::random().expect("a seed"));
+fn public_key_annotation_gets_warning_when_it_differs_from_seed() {
+    let seed = Seed::random().unwrap();
+    let other_seed = Seed::random().unwrap();
     let secret = format!(
         "apiVersion: v1\nkind: Secret\nmetadata: {{name: seed-1}}\nstringData: {{STELLAR_CORE_SEED: {}}}\n",
         seed.expose()
     );
-    for (declared, warns) in [(seed.public_key(), false), (other.public_key(), true), ("G", true)] {
-        let annotated = format!("name: v1, annotations: {{stellar.org/public-key: {declared}}}");
-        let said = printed(&format!("{secret}{}", generated(1, "").replace("name: v1", &annotated)));
-        let advice = format!("does not match the validator's seed: set it to {}", seed.public_key());
-        assert_eq!(said.contains(&advice), warns, "{said}");
-        assert!(!said.contains("means nothing"), "{said}");
+    let advice = format!("does not match the validator's seed: set it to {}", seed.public_key());
+
+    for (case, key, warns) in [
+        ("matching key", seed.public_key(), false),
+        ("another key", other_seed.public_key(), true),
+        ("invalid key", "G", true),
+    ] {
+        let metadata = format!("name: v1, annotations: {{stellar.org/public-key: {key}}}");
+        let node = generated_quorum_node(1, "").replace("name: v1", &metadata);
+
+        let output = text_report(&format!("{secret}{node}"));
+
+        assert_eq!(output.contains(&advice), warns, "{case}: {output}");
+        assert!(!output.contains("means nothing"), "{case}: {output}");
     }
 }
 
 #[test]
 fn no_output_format_shows_a_part_of_a_seed() {
-    let (seed, file) = (crate::util::seeds::sample(7), tempfile::NamedTempFile::new().unwrap());
-    let setting = |text: &str| node("a", "11625").replace("seed,", &format!("seed, {text},"));
-    for text in [
+    let seed = seeds::sample(7);
+
+    for template in [
         "kind: SEED".to_owned(),
         "SEED: 1\nSEED: 2".to_owned(),
         "kind: *SEED".to_owned(),
         "kind: StellarNode\napiVersion: SEED/v1".to_owned(),
-        setting("SEED: 1"),
-        setting("knownPeers: [SEED, SEED]"),
-        setting("coreConfig: 'SEED=1'"),
-        setting("history: {publish: Commands, commands: {get: 'a {SEED}', put: a}}"),
+        node_with_config("SEED: 1"),
+        node_with_config("knownPeers: [SEED, SEED]"),
+        node_with_config("coreConfig: 'SEED=1'"),
+        node_with_config("history: {publish: Commands, commands: {get: 'a {SEED}', put: a}}"),
     ] {
-        std::fs::write(&file, text.replace("SEED", &seed)).unwrap();
-        for output in [Output::Text, Output::Json, Output::Github] {
-            let args = CheckArgs {
-                files: vec![file.path().to_owned()],
-                kustomize: false,
-                output,
-                strict: false,
-            };
-            let (mut out, mut err) = (Vec::new(), Vec::new());
-            args.run(&mut out, &mut err).unwrap();
-            let said = String::from_utf8([out, err].concat()).unwrap();
-            assert!(!said.to_uppercase().contains(&seed[..12]), "{text}: {said}");
+        let file = temp_file(template.replace("SEED", &seed));
+        let mut args = default_args(vec![file.path().to_owned()]);
+
+        for format in [Output::Text, Output::Json, Output::Github] {
+            args.output = format;
+            let (_, output) = run(&args);
+            assert!(!output.to_uppercase().contains(&seed[..12]), "{template}: {output}");
         }
     }
 }
 
 #[test]
-fn a_quorum_set_beyond_the_limits_is_not_parsed_for_the_comparison() {
-    for (entries, is_compared) in [(2, true), (5001, false)] {
+fn duplicate_addresses_are_reported_unless_quorum_set_is_oversized() {
+    for (entries, is_reported) in [(2, true), (5001, false)] {
         let set = "[[VALIDATORS]]\nHOME_DOMAIN='a.org'\nPUBLIC_KEY='G'\nADDRESS='a'\n".repeat(entries);
-        let said =
-            printed(&node("a", "11625").replace("seed,", &format!("seed, homeDomain: a.org, quorumSet: {set:?},")));
-        assert_eq!(said.contains("have the same ADDRESS"), is_compared, "{said}");
+
+        let output = text_report(&node_with_config(&format!("homeDomain: a.org, quorumSet: {set:?}")));
+
+        assert_eq!(
+            output.contains("have the same ADDRESS"),
+            is_reported,
+            "{entries}: {output}"
+        );
     }
 }

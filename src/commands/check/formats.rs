@@ -65,8 +65,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_are_those_of_the_api_server() {
-        for (format, value, fits) in [
+    fn date_time_and_integer_formats_match_the_api_server() {
+        for (format, value, is_valid) in [
             ("date-time", json!("2037-01-20T17:00:00Z"), true),
             ("date-time", json!("2036-02-29t23:59:59.25-01:30"), true),
             ("date-time", json!("2037-01-20T17:00Z"), false),
@@ -84,7 +84,11 @@ mod tests {
             ("int64", json!(i64::MAX), true),
             ("int64", json!(1_u64 << 63), false),
         ] {
-            assert_eq!(describe_mismatch(format, &value).is_none(), fits, "{value}");
+            assert_eq!(
+                describe_mismatch(format, &value).is_none(),
+                is_valid,
+                "{format}: {value}"
+            );
         }
     }
 }

@@ -1,19 +1,21 @@
-//! What `check` says of the mistakes that people make when they move a node here.
+//! Tests that `check` reports the mistakes that users commonly make when they migrate a node to this operator.
 
 use serde_json::{Value, json};
 
 use super::check;
+use super::fixtures::{assert_no_warning, assert_warns, assert_warns_if, errors, errors_and_warnings};
 use crate::core_config::{Seed, supported_protocol};
-use crate::util::seeds::sample;
+use crate::util::seeds;
 
-fn node(name: &str, kind: &str, more: &Value) -> Value {
-    let mut spec = json!({ "nodeType": kind, "network": "testnet", "version": "27.1.0" });
-    match kind {
+/// Returns a valid testnet node with `spec_patch` merged into its spec.
+fn node(name: &str, node_type: &str, spec_patch: &Value) -> Value {
+    let mut spec = json!({ "nodeType": node_type, "network": "testnet", "version": "27.1.0" });
+    match node_type {
         "Validator" => spec["validatorConfig"] = json!({ "seedSecretRef": name }),
         "Horizon" => spec["horizonConfig"] = json!({ "databaseSecretRef": name }),
         _ => spec["sorobanConfig"] = json!({}),
     }
-    json_patch::merge(&mut spec, more);
+    json_patch::merge(&mut spec, spec_patch);
     json!({ "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": name }, "spec": spec })
 }
 
@@ -21,233 +23,203 @@ fn validator(config: &Value) -> Value {
     node("v", "Validator", &json!({ "validatorConfig": config }))
 }
 
-/// The errors and the warnings.
-pub(super) fn said(objects: &[Value]) -> (String, String) {
-    let (reports, _) = check(&[("file".to_owned(), objects.iter().map(Value::to_string).collect())]);
-    assert_eq!(reports.len(), objects.len());
-    let errors = reports
-        .iter()
-        .flat_map(|report| &report.errors)
-        .map(ToString::to_string);
-    (
-        errors.collect(),
-        reports.iter().map(|report| report.warnings.concat()).collect(),
-    )
-}
-
-#[track_caller]
-pub(super) fn assert_warns(objects: &[Value], words: &str, is_expected: bool) {
-    let (errors, warnings) = said(objects);
-    assert_eq!(
-        (&*errors, warnings.contains(words)),
-        ("", is_expected),
-        "{warnings}: {objects:?}"
-    );
-}
-
-fn key() -> String {
+fn other_public_key() -> String {
     Seed::from_bytes([1; 32]).unwrap().public_key().to_owned()
 }
 
-/// A quorum set with one other validator, which has these further keys.
-fn trusting(more: &str) -> String {
+/// A quorum set with one other validator, whose entry ends with `peer_keys`.
+fn quorum_set_with_one_peer(peer_keys: &str) -> String {
     format!(
         "UNSAFE_QUORUM=true\n[[HOME_DOMAINS]]\nHOME_DOMAIN='own.example'\nQUALITY='MEDIUM'\n\
-         [[VALIDATORS]]\nNAME='a'\nHOME_DOMAIN='a.example'\nQUALITY='MEDIUM'\nPUBLIC_KEY='{}'\n{more}",
-        key()
+         [[VALIDATORS]]\nNAME='a'\nHOME_DOMAIN='a.example'\nQUALITY='MEDIUM'\nPUBLIC_KEY='{}'\n{peer_keys}",
+        other_public_key()
     )
 }
 
 #[test]
-fn a_seed_is_read_as_the_pod_reads_it() {
-    let seed = sample(2);
-    let text = |value: &str| json!({ "stringData": { "STELLAR_CORE_SEED": value } });
-    for (mut secret, words) in [
-        (text(&seed), ""),
-        (text(&format!("{seed} self")), ""),
-        (
-            json!({ "data": { "STELLAR_CORE_SEED": "ENC[AES256_GCM]" }, "sops": {} }),
-            "",
-        ),
-        (text(&key()), "public key"),
-        (text(&seed[..40]), "checksum"),
-        (text(""), "empty"),
-        (json!({ "stringData": { "seed": seed } }), "absent"),
-        (json!({ "data": { "STELLAR_CORE_SEED": seed } }), "base64"),
-    ] {
+fn seed_secret_is_refused_when_pod_could_not_read_a_seed_from_it() {
+    let seed = seeds::sample(2);
+    let secret_with = |value: &str| json!({ "stringData": { "STELLAR_CORE_SEED": value } });
+
+    #[rustfmt::skip]
+    let cases = [
+        ("seed", secret_with(&seed), None),
+        ("seed with an alias", secret_with(&format!("{seed} self")), None),
+        ("encrypted with SOPS", json!({ "data": { "STELLAR_CORE_SEED": "ENC[AES256_GCM]" }, "sops": {} }), None),
+        ("public key", secret_with(&other_public_key()), Some("public key")),
+        ("truncated seed", secret_with(&seed[..40]), Some("checksum")),
+        ("empty value", secret_with(""), Some("empty")),
+        ("another key", json!({ "stringData": { "seed": seed } }), Some("absent")),
+        ("not encoded", json!({ "data": { "STELLAR_CORE_SEED": seed } }), Some("base64")),
+    ];
+    for (case, mut secret, expected) in cases {
         json_patch::merge(&mut secret, &json!({ "kind": "Secret", "metadata": { "name": "v" } }));
         for suspended in [false, true] {
-            let (errors, _) = said(&[
-                node("v", "Validator", &json!({ "suspended": suspended })),
-                secret.clone(),
-            ]);
-            assert!(
-                errors.contains(words) && errors.is_empty() == words.is_empty(),
-                "{words}: {errors}"
-            );
-            assert!(!errors.contains(&seed[..20]), "{errors}");
+            let node = node("v", "Validator", &json!({ "suspended": suspended }));
+
+            let errors = errors(&[node, secret.clone()]);
+
+            match expected {
+                Some(message) => assert!(errors.contains(message), "{case}: {errors}"),
+                None => assert_eq!(errors, "", "{case}"),
+            }
+            assert!(!errors.contains(&seed[..20]), "{case}: {errors}");
         }
     }
 }
 
 #[test]
-fn what_sdf_runs_for_another_network_is_warned_of() {
+fn sdf_mainnet_address_or_key_gets_warning_on_another_network() {
     let archive = "https://history.stellar.org/prd/core-live/core_live_002";
     let keys = "PREFERRED_PEER_KEYS=['GCGB2S2KGYARPVIA37HYZXVRM2YZUEXA6S33ZU5BUDC6THSB62LZSTYH']";
-    for mut object in [
-        validator(&json!({ "historyArchiveUrls": [archive] })),
-        validator(&json!({ "knownPeers": ["core-live-b.stellar.org:11625"] })),
-        validator(&json!({ "coreConfig": keys })),
-        node(
-            "rpc",
-            "SorobanRpc",
-            &json!({ "sorobanConfig": { "historyArchiveUrls": [archive] } }),
-        ),
-    ] {
+
+    #[rustfmt::skip]
+    let cases = [
+        ("archive", validator(&json!({ "historyArchiveUrls": [archive] }))),
+        ("peer", validator(&json!({ "knownPeers": ["core-live-b.stellar.org:11625"] }))),
+        ("public key", validator(&json!({ "coreConfig": keys }))),
+        ("RPC's archive", node("rpc", "SorobanRpc", &json!({ "sorobanConfig": { "historyArchiveUrls": [archive] } }))),
+    ];
+    for (case, mut object) in cases {
         for (network, warns) in [("testnet", true), ("Ours ; 2026", true), ("Public", false)] {
             object["spec"]["network"] = json!(network);
-            assert_warns(&[object.clone()], "belongs to SDF's mainnet nodes", warns);
+            assert_warns_if(case, &[object.clone()], "belongs to SDF's mainnet nodes", warns);
         }
     }
-    assert_warns(
-        &[validator(&json!({ "coreConfig": format!("# {keys}") }))],
-        "SDF's",
-        false,
-    );
+
+    let commented_out = validator(&json!({ "coreConfig": format!("# {keys}") }));
+    assert_no_warning("key in a comment", &[commented_out], "SDF's");
 }
 
 #[test]
-fn a_command_that_fetches_no_file_is_warned_of_in_each_place() {
-    for (get, words, warns) in [
+fn incomplete_archive_get_command_gets_warning_in_every_field() {
+    for (get, warning, warns) in [
         ("https://a.example/", "the value is a URL", true),
         ("s3://a/{0} {1}", "the value is a URL", true),
         ("curl -sf https://a.example/{0}", "lacks {1}", true),
         ("curl -sf https://a.example/ -o {1}", "lacks {0}", true),
         ("curl -sf https://a.example/{0} -o {1}", "{0}", false),
     ] {
-        let set = trusting(&format!("HISTORY='{get}'"));
+        let set = quorum_set_with_one_peer(&format!("HISTORY='{get}'"));
+        let history = json!({ "publish": "Commands", "commands": { "get": get, "put": "put {0} {1}" } });
+        let rpc_spec = json!({ "sorobanConfig": { "captiveCoreConfig": set } });
+
         for object in [
             validator(&json!({ "quorumSet": set, "homeDomain": "own.example" })),
             validator(&json!({ "coreConfig": format!("[HISTORY.a]\nget='{get}'") })),
-            validator(
-                &json!({ "history": { "publish": "Commands", "commands": { "get": get, "put": "put {0} {1}" } } }),
-            ),
-            node(
-                "rpc",
-                "SorobanRpc",
-                &json!({ "sorobanConfig": { "captiveCoreConfig": set } }),
-            ),
+            validator(&json!({ "history": history })),
+            node("rpc", "SorobanRpc", &rpc_spec),
         ] {
-            assert_warns(&[object], words, warns);
+            assert_warns_if(get, &[object], warning, warns);
         }
     }
 }
 
 #[test]
-fn a_validator_of_a_public_network_needs_somebody_to_dial() {
-    let lonely = validator(&json!({ "quorumSet": trusting(""), "homeDomain": "own.example" }));
-    for (more, warns) in [
-        (json!({}), true),
-        (
-            json!({ "validatorConfig": { "quorumSet": trusting("ADDRESS=''") } }),
-            true,
-        ),
-        (
-            json!({ "validatorConfig": { "quorumSet": trusting("ADDRESS='a.example'") } }),
-            false,
-        ),
-        (json!({ "validatorConfig": { "knownPeers": ["a.example"] } }), false),
-        (
-            json!({ "validatorConfig": { "coreConfig": "PREFERRED_PEERS=['a.example']" } }),
-            false,
-        ),
-        (json!({ "network": "Ours ; 2026" }), false),
-    ] {
-        let mut object = lonely.clone();
-        json_patch::merge(&mut object["spec"], &more);
-        assert_warns(&[object], "no peer to connect to", warns);
+fn public_validator_gets_warning_when_it_has_no_peer_address() {
+    let warning = "no peer to connect to";
+    let isolated = validator(&json!({ "quorumSet": quorum_set_with_one_peer(""), "homeDomain": "own.example" }));
+
+    #[rustfmt::skip]
+    let cases = [
+        ("no address", json!({}), true),
+        ("empty address", json!({ "validatorConfig": { "quorumSet": quorum_set_with_one_peer("ADDRESS=''") } }), true),
+        ("address in quorum set",
+            json!({ "validatorConfig": { "quorumSet": quorum_set_with_one_peer("ADDRESS='a.example'") } }), false),
+        ("known peer", json!({ "validatorConfig": { "knownPeers": ["a.example"] } }), false),
+        ("preferred peer", json!({ "validatorConfig": { "coreConfig": "PREFERRED_PEERS=['a.example']" } }), false),
+        ("private network", json!({ "network": "Ours ; 2026" }), false),
+    ];
+    for (case, spec_patch, warns) in cases {
+        let mut object = isolated.clone();
+        json_patch::merge(&mut object["spec"], &spec_patch);
+
+        assert_warns_if(case, &[object], warning, warns);
     }
-    assert_warns(
-        &[lonely, node("other", "Validator", &json!({}))],
-        "no peer to connect to",
-        false,
-    );
+
+    let group = [isolated, node("other", "Validator", &json!({}))];
+    assert_no_warning("second validator in the group", &group, warning);
 }
 
 #[test]
-fn a_variable_that_moves_the_captive_core_is_warned_of() {
-    for (kind, name) in [
+fn variable_that_changes_captive_core_http_port_gets_warning() {
+    for (node_type, name) in [
         ("SorobanRpc", "STELLAR_CAPTIVE_CORE_HTTP_PORT"),
         ("Horizon", "CAPTIVE_CORE_HTTP_PORT"),
     ] {
         for (port, warns) in [("11826", true), ("0", true), ("11626", false)] {
-            let object = node("api", kind, &json!({ "env": [{ "name": name, "value": port }] }));
-            assert_warns(&[object], "never Ready", warns);
+            let object = node("api", node_type, &json!({ "env": [{ "name": name, "value": port }] }));
+
+            assert_warns_if(name, &[object], "never Ready", warns);
         }
     }
 }
 
 #[test]
-fn the_service_of_a_server_is_no_stellar_core() {
+fn stellar_core_url_gets_warning_when_it_names_a_horizon_or_rpc_service() {
     for (url, warns) in [
         ("http://ingest:11626", true),
         ("http://ingest.stellar.svc.cluster.local:8000", true),
         ("http://ingest.example.org:11626", false),
         ("http://ingest-core:11626", false),
     ] {
-        let config = json!({ "horizonConfig": { "enableIngest": false, "stellarCoreUrl": url } });
-        for kind in ["Horizon", "SorobanRpc"] {
-            assert_warns(
-                &[node("ingest", kind, &json!({})), node("web", "Horizon", &config)],
-                "no port 11626",
-                warns,
-            );
+        let spec = json!({ "horizonConfig": { "enableIngest": false, "stellarCoreUrl": url } });
+
+        for node_type in ["Horizon", "SorobanRpc"] {
+            let objects = [node("ingest", node_type, &json!({})), node("web", "Horizon", &spec)];
+            assert_warns_if(url, &objects, "no port 11626", warns);
         }
     }
 }
 
 #[test]
-fn one_captive_setting_keeps_the_default_of_testnet() {
-    for (kind, block) in [("SorobanRpc", "sorobanConfig"), ("Horizon", "horizonConfig")] {
-        let mut more = json!({ block: { "captiveCoreConfig": "ENABLE_SOROBAN_DIAGNOSTIC_EVENTS=true" } });
-        assert_warns(&[node("api", kind, &more)], "spec.", false);
-        more["network"] = json!("mainnet");
-        assert!(said(&[node("api", kind, &more)]).0.contains("neither"));
+fn captive_core_config_may_omit_quorum_set_on_testnet_but_not_mainnet() {
+    for (node_type, field) in [("SorobanRpc", "sorobanConfig"), ("Horizon", "horizonConfig")] {
+        let mut spec = json!({ field: { "captiveCoreConfig": "ENABLE_SOROBAN_DIAGNOSTIC_EVENTS=true" } });
+        assert_no_warning(node_type, &[node("api", node_type, &spec)], "spec.");
+
+        spec["network"] = json!("mainnet");
+        let errors = errors(&[node("api", node_type, &spec)]);
+        assert!(errors.contains("neither"), "{node_type}: {errors}");
     }
 }
 
 #[test]
-fn an_archive_may_be_on_a_mount_that_keeps_it() {
+fn local_archive_gets_warning_unless_on_a_writable_persistent_mount() {
     let csi = json!({ "name": "share", "csi": { "driver": "bucket.csi.example" } });
-    let (get, put) = ("cp /archive/{0} {1}", "cp {0} /archive/{1}");
-    for (volume, path, read_only, warns) in [
-        (&csi, "/archive", false, false),
-        (&csi, "/archive", true, true),
-        (&csi, "/arch", false, true),
-        (&json!({ "name": "share", "emptyDir": {} }), "/archive", false, true),
-    ] {
+    let get = "cp /archive/{0} {1}";
+    let put = "cp {0} /archive/{1}";
+
+    #[rustfmt::skip]
+    let cases = [
+        ("CSI volume", &csi, "/archive", false, false),
+        ("read-only mount", &csi, "/archive", true, true),
+        ("mount elsewhere", &csi, "/arch", false, true),
+        ("emptyDir", &json!({ "name": "share", "emptyDir": {} }), "/archive", false, true),
+    ];
+    for (case, volume, path, read_only, warns) in cases {
         for config in [
             json!({ "history": { "publish": "Commands", "commands": { "get": get, "put": put } } }),
             json!({ "coreConfig": format!("[HISTORY.a]\nget='{get}'\nput='{put}'") }),
         ] {
             let mounts = json!([{ "name": "share", "mountPath": path, "readOnly": read_only }]);
-            let more = json!({ "volumes": [volume], "volumeMounts": mounts, "validatorConfig": config });
-            assert_warns(&[node("v", "Validator", &more)], "spec.", warns);
+            let spec = json!({ "volumes": [volume], "volumeMounts": mounts, "validatorConfig": config });
+
+            assert_warns_if(case, &[node("v", "Validator", &spec)], "spec.", warns);
         }
     }
 }
 
 #[test]
-fn a_release_that_mainnet_has_left_is_warned_of_without_a_cluster() {
+fn release_older_than_mainnet_protocol_gets_warning() {
     #[allow(clippy::disallowed_methods, reason = "the text is part of the program")]
     let images: Value = toml::from_str(include_str!("../../../manifests/images.toml")).unwrap();
     let current = images["public"]["core"]["tag"].as_str().unwrap();
     let protocol = supported_protocol(current).unwrap();
-    let (previous, fix) = (
-        format!("{}.1.0", protocol - 1),
-        format!("use release {protocol} or later"),
-    );
-    for kind in ["Validator", "Horizon", "SorobanRpc"] {
+    let previous = format!("{}.1.0", protocol - 1);
+    let advice = format!("use release {protocol} or later");
+
+    for node_type in ["Validator", "Horizon", "SorobanRpc"] {
         for (network, version, warns) in [
             ("mainnet", previous.as_str(), true),
             ("Public", "27.1.0", true),
@@ -255,58 +227,53 @@ fn a_release_that_mainnet_has_left_is_warned_of_without_a_cluster() {
             ("mainnet", "latest", false),
             ("Ours ; 2026", "27.1.0", false),
         ] {
-            let (_, warnings) = said(&[node("a", kind, &json!({ "network": network, "version": version }))]);
-            assert_eq!(warnings.contains(&fix), warns, "{kind} {version}: {warnings}");
+            let node = node("a", node_type, &json!({ "network": network, "version": version }));
+
+            let (_, warnings) = errors_and_warnings(&[node]);
+
+            let case = format!("{node_type} {version} on {network}");
+            assert_eq!(warnings.contains(&advice), warns, "{case}: {warnings}");
         }
     }
 }
 
 #[test]
-fn a_server_of_mainnet_needs_a_size() {
-    for (kind, mut more, words, warns) in [
-        ("Horizon", json!({}), "size: 100Gi", true),
-        ("Horizon", json!({}), "16 GB", true),
-        ("Horizon", json!({ "storage": {} }), "spec.storage", false),
-        (
-            "Horizon",
-            json!({ "resources": { "limits": { "memory": "16Gi" } } }),
-            "16 GB",
-            false,
-        ),
-        (
-            "SorobanRpc",
-            json!({ "storage": { "mode": "EmptyDir" } }),
-            "size: 350Gi",
-            true,
-        ),
-        ("SorobanRpc", json!({ "storage": {} }), "350GB", true),
-        (
-            "SorobanRpc",
-            json!({ "storage": { "size": "350Gi" } }),
-            "spec.storage",
-            false,
-        ),
-    ] {
-        assert_warns(&[node("api", kind, &more)], words, false);
-        more["network"] = json!("mainnet");
-        assert_warns(&[node("api", kind, &more)], words, warns);
+fn horizon_or_rpc_without_enough_storage_or_memory_gets_warning_on_mainnet() {
+    #[rustfmt::skip]
+    let cases = [
+        ("no storage", "Horizon", json!({}), "size: 100Gi", true),
+        ("no resources", "Horizon", json!({}), "16 GB", true),
+        ("default storage", "Horizon", json!({ "storage": {} }), "spec.storage", false),
+        ("enough memory", "Horizon", json!({ "resources": { "limits": { "memory": "16Gi" } } }), "16 GB", false),
+        ("emptyDir", "SorobanRpc", json!({ "storage": { "mode": "EmptyDir" } }), "size: 350Gi", true),
+        ("default size", "SorobanRpc", json!({ "storage": {} }), "350GB", true),
+        ("enough storage", "SorobanRpc", json!({ "storage": { "size": "350Gi" } }), "spec.storage", false),
+    ];
+    for (case, node_type, mut spec, warning, warns_on_mainnet) in cases {
+        assert_no_warning(case, &[node("api", node_type, &spec)], warning);
+
+        spec["network"] = json!("mainnet");
+        assert_warns_if(case, &[node("api", node_type, &spec)], warning, warns_on_mainnet);
     }
 }
 
 #[test]
-fn a_validator_that_declares_its_key_is_not_taken_for_its_colleague() {
-    let set = trusting("").replace("'a.example'\nQUALITY='MEDIUM'", "'own.example'");
+fn validator_with_public_key_annotation_is_counted_apart_from_its_peer() {
+    // Without the annotation, the only entry in the validator's home domain could be the validator itself.
+    let set = quorum_set_with_one_peer("").replace("'a.example'\nQUALITY='MEDIUM'", "'own.example'");
     let mut object = validator(&json!({ "quorumSet": set, "homeDomain": "own.example" }));
-    object["metadata"]["annotations"]["stellar.org/public-key"] =
-        json!(Seed::from_bytes([2; 32]).unwrap().public_key());
+    let seed = Seed::from_bytes([2; 32]).unwrap();
+    object["metadata"]["annotations"]["stellar.org/public-key"] = json!(seed.public_key());
+
     let (reports, _) = check(&[("file".to_owned(), object.to_string())]);
+
     assert_eq!(reports[0].tolerance.as_ref().unwrap().validators, 2);
 }
 
-fn private_node(kind: &str, version: &str) -> Value {
+fn private_node(node_type: &str, version: &str) -> Value {
     node(
-        &kind.to_lowercase(),
-        kind,
+        &node_type.to_lowercase(),
+        node_type,
         &json!({ "network": "Orchard ; 2026", "version": version }),
     )
 }
@@ -319,52 +286,36 @@ fn private_validator(version: &str, protocol: &Value) -> Value {
 }
 
 #[test]
-fn each_release_must_fit_the_protocol_that_the_validators_request() {
-    for (protocol, core, kind, version, words) in [
-        (json!(27), "27.1.0", "SorobanRpc", "27.0.0", None),
-        // The software is upgraded first.
-        (json!(27), "28.0.0", "SorobanRpc", "28.0.0", None),
-        (
-            json!(28),
-            "27.1.0",
-            "SorobanRpc",
-            "28.0.0",
-            Some("cannot vote for protocol 28"),
-        ),
-        (
-            json!(28),
-            "28.0.0",
-            "SorobanRpc",
-            "27.0.0",
-            Some("blocks the vote for protocol 28"),
-        ),
-        (
-            json!(28),
-            "28.0.0",
-            "Horizon",
-            "27.0.0",
-            Some("blocks the vote for protocol 28"),
-        ),
-        (json!(25), "27.1.0", "SorobanRpc", "27.0.0", Some("cannot simulate")),
-        (json!(25), "27.1.0", "Horizon", "27.0.0", None),
-        (json!(27), "27.1.0", "SorobanRpc", "latest", None),
-        (json!("Newest"), "28.0.0", "SorobanRpc", "27.0.0", None),
-        (
-            json!("Newest"),
-            "27.1.0",
-            "SorobanRpc",
-            "30.0.1",
-            Some("cannot simulate"),
-        ),
-    ] {
-        let objects = [private_validator(core, &protocol), private_node(kind, version)];
-        assert_warns(&objects, words.unwrap_or("protocol"), words.is_some());
+fn release_that_does_not_fit_requested_protocol_gets_warning() {
+    #[rustfmt::skip]
+    let cases = [
+        ("all on one release", json!(27), "27.1.0", "SorobanRpc", "27.0.0", None),
+        ("software upgraded first", json!(27), "28.0.0", "SorobanRpc", "28.0.0", None),
+        ("old validator", json!(28), "27.1.0", "SorobanRpc", "28.0.0", Some("cannot vote for protocol 28")),
+        ("old RPC", json!(28), "28.0.0", "SorobanRpc", "27.0.0", Some("blocks the vote for protocol 28")),
+        ("old Horizon", json!(28), "28.0.0", "Horizon", "27.0.0", Some("blocks the vote for protocol 28")),
+        ("RPC far ahead", json!(25), "27.1.0", "SorobanRpc", "27.0.0", Some("cannot simulate")),
+        ("Horizon far ahead", json!(25), "27.1.0", "Horizon", "27.0.0", None),
+        ("unknown release", json!(27), "27.1.0", "SorobanRpc", "latest", None),
+        ("Newest with old RPC", json!("Newest"), "28.0.0", "SorobanRpc", "27.0.0", None),
+        ("Newest with RPC far ahead", json!("Newest"), "27.1.0", "SorobanRpc", "30.0.1", Some("cannot simulate")),
+    ];
+    for (case, protocol, core_version, consumer_type, consumer_version, warning) in cases {
+        let objects = [
+            private_validator(core_version, &protocol),
+            private_node(consumer_type, consumer_version),
+        ];
+
+        match warning {
+            Some(warning) => assert_warns(case, &objects, warning),
+            None => assert_no_warning(case, &objects, "protocol"),
+        }
     }
 }
 
 #[test]
-fn a_captive_core_must_be_able_to_connect_to_the_validators() {
-    for (core, kind, version, is_cut_off) in [
+fn both_nodes_get_warning_when_releases_are_too_far_apart_to_connect() {
+    for (core_version, node_type, version, is_cut_off) in [
         ("28.0.0", "SorobanRpc", "26.0.0", true),
         ("27.1.0", "Horizon", "25.0.0", true),
         ("26.0.1", "Horizon", "28.0.0", true),
@@ -375,27 +326,39 @@ fn a_captive_core_must_be_able_to_connect_to_the_validators() {
         ("30.0.0", "SorobanRpc", "26.0.0", false),
         ("28.0.0", "Horizon", "2.32.0", false),
     ] {
-        let objects = [private_validator(core, &json!("Newest")), private_node(kind, version)];
-        assert_warns(&objects, &format!("cannot connect to validator ({core})"), is_cut_off);
-        let names_consumer = format!("{core} cannot connect to {} ({version})", kind.to_lowercase());
-        assert_warns(&objects, &names_consumer, is_cut_off);
+        let case = format!("stellar-core {core_version}, {node_type} {version}");
+        let objects = [
+            private_validator(core_version, &json!("Newest")),
+            private_node(node_type, version),
+        ];
+
+        let on_consumer = format!("cannot connect to validator ({core_version})");
+        assert_warns_if(&case, &objects, &on_consumer, is_cut_off);
+        let on_validator = format!(
+            "{core_version} cannot connect to {} ({version})",
+            node_type.to_lowercase()
+        );
+        assert_warns_if(&case, &objects, &on_validator, is_cut_off);
     }
 }
 
 #[test]
-fn the_releases_of_unrelated_nodes_are_not_compared() {
+fn old_horizon_gets_no_connection_warning_when_it_does_not_connect() {
     let without_core = json!({ "enableIngest": false, "stellarCoreUrl": "http://core.example.org" });
-    for (patch, blocks_vote) in [
-        (json!({ "metadata": { "namespace": "other" } }), false),
-        (json!({ "spec": { "network": "Other ; 2026" } }), false),
-        (json!({ "spec": { "suspended": true } }), true),
-        (json!({ "spec": { "horizonConfig": without_core } }), true),
-    ] {
+    #[rustfmt::skip]
+    let cases = [
+        ("another namespace", json!({ "metadata": { "namespace": "other" } }), false),
+        ("another network", json!({ "spec": { "network": "Other ; 2026" } }), false),
+        ("suspended", json!({ "spec": { "suspended": true } }), true),
+        ("no captive core", json!({ "spec": { "horizonConfig": without_core } }), true),
+    ];
+    for (case, patch, blocks_vote) in cases {
         let mut horizon = private_node("Horizon", "26.0.0");
         json_patch::merge(&mut horizon, &patch);
 
         let objects = [private_validator("28.0.0", &json!(28)), horizon];
-        assert_warns(&objects, "cannot connect", false);
-        assert_warns(&objects, "blocks the vote", blocks_vote);
+
+        assert_no_warning(case, &objects, "cannot connect");
+        assert_warns_if(case, &objects, "blocks the vote", blocks_vote);
     }
 }

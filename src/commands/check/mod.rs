@@ -20,6 +20,8 @@ mod api_server;
 mod check_tests;
 pub(crate) mod encryption;
 mod env_from;
+#[cfg(test)]
+mod fixtures;
 mod formats;
 pub(crate) mod manifests;
 mod misplaced_label;

@@ -3,12 +3,13 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
-use super::mistakes_tests::{assert_warns, said};
+use super::fixtures::{assert_no_warning, assert_warns, assert_warns_if, errors};
 use crate::labels;
-use crate::util::seeds::sample;
+use crate::util::seeds;
 
 const SOPS_VALUE: &str = "ENC[AES256_GCM,data:bWFkZSB1cA==,iv:aXY=,tag:dGFn,type:str]";
 
+/// Returns a validator with the network ID `abc`, which `init` writes to mark the objects that belong together.
 fn validator(name: &str, namespace: &str) -> Value {
     json!({
         "apiVersion": labels::API_VERSION,
@@ -24,6 +25,7 @@ fn validator(name: &str, namespace: &str) -> Value {
     })
 }
 
+/// Returns a Secret with the same network ID as [`validator`].
 fn secret(name: &str, key: &str, value: &str) -> Value {
     json!({
         "kind": "Secret",
@@ -34,26 +36,22 @@ fn secret(name: &str, key: &str, value: &str) -> Value {
 }
 
 fn seed_secret(name: &str) -> Value {
-    secret(name, labels::SEED_KEY, &sample(2))
-}
-
-fn errors(objects: &[Value]) -> String {
-    said(objects).0
+    secret(name, labels::SEED_KEY, &seeds::sample(2))
 }
 
 #[test]
-fn a_seed_in_another_namespace_or_under_another_name_is_an_error() {
-    for (namespace, secret_name) in [
-        ("staging", "a-seed"),
-        ("stellar", "dev-a-seed"),
-        ("stellar", "a-seed-2"),
-        ("stellar", "b-seed"),
-    ] {
+fn seed_secret_in_another_namespace_or_under_another_name_is_an_error() {
+    let cases = [
+        ("another namespace", "staging", "a-seed"),
+        ("name prefix", "stellar", "dev-a-seed"),
+        ("name suffix", "stellar", "a-seed-2"),
+        ("another validator's seed", "stellar", "b-seed"),
+    ];
+    for (case, namespace, secret_name) in cases {
         let errors = errors(&[validator("a", namespace), seed_secret(secret_name)]);
-        assert!(
-            errors.contains(&format!("Secret a-seed in namespace {namespace}")),
-            "{secret_name}: {errors}"
-        );
+
+        let expected = format!("Secret a-seed in namespace {namespace}");
+        assert!(errors.contains(&expected), "{case}: {errors}");
     }
 }
 
@@ -68,59 +66,66 @@ fn secrets_that_are_managed_elsewhere_are_not_missing() {
         json!({ "kind": "SealedSecret", "metadata": { "name": "a-seed" } }),
         json!({ "kind": "ExternalSecret", "spec": { "target": { "name": "a-seed" } } }),
     ] {
-        assert_eq!(errors(&[node.clone(), seed_secret("b-seed"), provider]), "");
+        assert_eq!(
+            errors(&[node.clone(), seed_secret("b-seed"), provider.clone()]),
+            "",
+            "{provider}"
+        );
     }
 }
 
 #[test]
-fn an_organisation_can_be_checked_with_the_secrets_of_one_cluster() {
+fn public_validator_may_lack_its_seed_when_another_validator_uses_the_secret() {
     let [first, second] = ["a", "b"].map(|name| {
         let mut node = validator(name, "stellar");
         node["spec"]["network"] = json!("testnet");
         node
     });
 
+    // An organisation keeps each seed in a different cluster, so the user may have only one of them.
     assert_eq!(errors(&[first, second.clone(), seed_secret("a-seed")]), "");
     assert!(errors(&[second, seed_secret("a-seed")]).contains("b-seed"));
 }
 
 #[test]
-fn a_misplaced_secret_without_a_network_id_is_a_warning() {
+fn misplaced_secret_without_a_network_id_is_only_a_warning() {
     let mut secret = seed_secret("a-seed");
     secret["type"] = json!("Opaque");
-    assert_warns(
-        &[validator("a", "staging"), secret],
-        "a-seed in namespace stellar",
-        true,
-    );
+
+    let objects = [validator("a", "staging"), secret];
+
+    assert_warns("Opaque Secret", &objects, "a-seed in namespace stellar");
 }
 
 #[test]
-fn encrypted_values_are_not_validated() {
+fn encrypted_secret_values_are_not_validated() {
     let mut node = validator("a", "stellar");
     node["spec"]["validatorConfig"]["history"] =
         json!({ "publish": "Volume", "backup": { "url": "s3://a/b", "credentialsSecretRef": "backup" } });
 
-    for (key, value, needs_manual_decryption) in [
-        (labels::SEED_KEY, SOPS_VALUE, false),
-        (labels::SEED_KEY, &format!("{{\r\n\"data\": \"{SOPS_VALUE}\"}}"), false),
-        (labels::SEED_KEY, "<path:secret/data/a#seed>", false),
-        (labels::SEED_KEY, "\"encrypted:BDqD==\"", true),
-        (labels::SEED_KEY, "\u{feff}$ANSIBLE_VAULT;1.1;AES256\r\n6231", true),
-        ("-----BEGIN AGE ENCRYPTED FILE-----", "", true),
-    ] {
+    #[rustfmt::skip]
+    let cases = [
+        ("SOPS value", labels::SEED_KEY, SOPS_VALUE, false),
+        ("SOPS file", labels::SEED_KEY, &format!("{{\r\n\"data\": \"{SOPS_VALUE}\"}}"), false),
+        ("Vault placeholder", labels::SEED_KEY, "<path:secret/data/a#seed>", false),
+        ("dotenvx", labels::SEED_KEY, "\"encrypted:BDqD==\"", true),
+        ("Ansible Vault", labels::SEED_KEY, "\u{feff}$ANSIBLE_VAULT;1.1;AES256\r\n6231", true),
+        ("age", "-----BEGIN AGE ENCRYPTED FILE-----", "", true),
+    ];
+    for (case, key, value, needs_manual_decryption) in cases {
         let objects = [
             node.clone(),
             secret("a-seed", key, value),
             secret("backup", "sops_mac", SOPS_VALUE),
         ];
-        assert_warns(&objects, "Secret a-seed is encrypted", needs_manual_decryption);
-        assert_warns(&objects, "Secret backup", false);
+
+        assert_warns_if(case, &objects, "Secret a-seed is encrypted", needs_manual_decryption);
+        assert_no_warning(case, &objects, "Secret backup");
     }
 }
 
 #[test]
-fn a_selector_that_misses_the_pod_is_named() {
+fn selector_that_misses_the_validator_pod_gets_warning() {
     let mut node = validator("a", "stellar");
     node["spec"]["podLabels"] = json!({ "team": "core" });
 
@@ -142,12 +147,11 @@ fn a_selector_that_misses_the_pod_is_named() {
             ("NetworkPolicy", json!({ "podSelector": { "matchLabels": selector } })),
         ] {
             let object = json!({ "kind": kind, "metadata": { "name": "peers" }, "spec": spec });
-            assert_warns(
-                &[node.clone(), object.clone()],
-                &format!("{kind} peers selects no pod"),
-                misses,
-            );
-            assert_warns(&[object], "selects no pod", false);
+            let case = format!("{kind} with {key}={value}");
+
+            let warning = format!("{kind} peers selects no pod");
+            assert_warns_if(&case, &[node.clone(), object.clone()], &warning, misses);
+            assert_no_warning(&case, &[object], "selects no pod");
         }
     }
 }
@@ -176,7 +180,8 @@ fn known_peers_from_env_from_is_reported_as_overridden() {
             });
             let provider = json!({ "kind": kind, "metadata": { "name": "settings", "namespace": namespace }, field: { key: "YQ==" } });
 
-            assert_warns(&[stateful_set, provider], "gets KNOWN_PEERS from", is_overridden);
+            let case = format!("{kind}.{field} with {prefix}{key} in {namespace:?}");
+            assert_warns_if(&case, &[stateful_set, provider], "gets KNOWN_PEERS from", is_overridden);
         }
     }
 }

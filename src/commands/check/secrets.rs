@@ -111,16 +111,18 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_slip_in_the_secret_of_the_backup_is_named_by_its_key() {
-        for (key, endpoint, is_named) in [
-            ("AWS_ENDPOINT_URL", "localhost:9000", true),
-            ("AWS_ENDPOINT_URL", "http://localhost:9000 \r\n", false),
-            ("export AWS_ENDPOINT_URL", "http://localhost", true),
-            ("AWS_ENDPOINT_URL ", "http://localhost", true),
-            ("AWS_ENDPOINTS", "http://localhost", true),
-            ("aws_endpoint_url", "http://localhost", true),
-            ("https_proxy", "http://localhost", false),
-        ] {
+    fn mistake_in_backup_secret_is_reported_by_key_without_its_value() {
+        #[rustfmt::skip]
+        let cases = [
+            ("no scheme", "AWS_ENDPOINT_URL", "localhost:9000", true),
+            ("trailing whitespace in the value", "AWS_ENDPOINT_URL", "http://localhost:9000 \r\n", false),
+            ("shell syntax", "export AWS_ENDPOINT_URL", "http://localhost", true),
+            ("space in the key", "AWS_ENDPOINT_URL ", "http://localhost", true),
+            ("misspelt key", "AWS_ENDPOINTS", "http://localhost", true),
+            ("lowercase key", "aws_endpoint_url", "http://localhost", true),
+            ("proxy variable", "https_proxy", "http://localhost", false),
+        ];
+        for (case, key, endpoint, is_reported) in cases {
             let history = json!({ "publish": "Volume", "backup": { "url": "s3://a/b", "credentialsSecretRef": "s3" } });
             let node = json!({
                 "apiVersion": crate::labels::API_VERSION, "kind": "StellarNode", "metadata": { "name": "a" },
@@ -129,10 +131,13 @@ mod tests {
             let values = json!({ "AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", key: endpoint });
             let secret =
                 json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "s3" }, "stringData": values });
-            let (reports, _) = super::super::check(&[node, secret].map(|one| ("file".to_owned(), one.to_string())));
-            let said = format!("{reports:?}");
-            assert_eq!(said.contains(key), is_named, "{said}");
-            assert!(!said.contains("localhost"));
+            let files = [node, secret].map(|object| ("file".to_owned(), object.to_string()));
+
+            let (reports, _) = super::super::check(&files);
+
+            let reports = format!("{reports:?}");
+            assert_eq!(reports.contains(key), is_reported, "{case}: {reports}");
+            assert!(!reports.contains("localhost"), "{case}: {reports}");
         }
     }
 }

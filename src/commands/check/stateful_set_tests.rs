@@ -1,13 +1,14 @@
-//! What `check` says of a user's own StatefulSet.
+//! Tests what `check` reports for a user-managed StatefulSet, which joins a peer list through a label.
 
 use serde_json::{Value, json};
 
-use super::mistakes_tests::{assert_warns, said};
+use super::fixtures::{assert_no_warning, assert_warns, assert_warns_if, errors, errors_and_warnings};
 use crate::admission::join::fixtures::{admit_create, chart_stateful_set, merge_at};
 use crate::controller::resources::user_managed_disruption_budget;
 use crate::labels;
 
-fn protected() -> Value {
+/// Returns a StatefulSet that asks the operator to replace its pods one at a time.
+fn protected_set() -> Value {
     merge_at(
         chart_stateful_set("a"),
         "/metadata/annotations",
@@ -16,154 +17,147 @@ fn protected() -> Value {
 }
 
 #[test]
-fn a_setting_in_the_wrong_place_or_spelling_is_named() {
-    for (map, name, words) in [
-        (
-            "labels",
-            labels::PROTECT,
-            "stellar.org/protect works only as an annotation",
-        ),
+fn annotation_that_is_misspelt_or_written_as_a_label_gets_warning() {
+    #[rustfmt::skip]
+    let cases = [
+        ("labels", labels::PROTECT, "stellar.org/protect works only as an annotation"),
         ("labels", labels::LEDGER_VOLUME, "works only as an annotation"),
         ("labels", labels::PAUSE_RESTARTS, "works only as an annotation"),
-        (
-            "labels",
-            "stellar.org/protected",
-            "stellar.org/protect works only as an annotation",
-        ),
+        ("labels", "stellar.org/protected", "stellar.org/protect works only as an annotation"),
         ("annotations", "stellar.io/protect", "did you mean stellar.org/protect?"),
-    ] {
-        for place in ["/metadata", "/spec/template/metadata"] {
-            assert_warns(
-                &[merge_at(
-                    chart_stateful_set("a"),
-                    place,
-                    &json!({ map: { name: "true" } }),
-                )],
-                words,
-                true,
-            );
+    ];
+    for (map, name, warning) in cases {
+        for path in ["/metadata", "/spec/template/metadata"] {
+            let set = merge_at(chart_stateful_set("a"), path, &json!({ map: { name: "true" } }));
+
+            assert_warns(&format!("{name} in {path}/{map}"), &[set], warning);
         }
     }
-    let approved = json!({ labels::APPROVE_RESTART: "abc" });
-    assert_warns(
-        &[merge_at(
-            chart_stateful_set("a"),
-            "/spec/template/metadata/annotations",
-            &approved,
-        )],
-        "StatefulSet itself",
-        true,
+}
+
+#[test]
+fn restart_approval_on_the_pod_template_gets_warning() {
+    let approval = json!({ labels::APPROVE_RESTART: "abc" });
+
+    let set = merge_at(
+        chart_stateful_set("a"),
+        "/spec/template/metadata/annotations",
+        &approval,
     );
-    let unjoined = merge_at(
-        protected(),
-        "/spec/template/metadata/labels",
-        &json!({ labels::JOIN: null }),
-    );
+
+    assert_warns("approval", &[set], "StatefulSet itself");
+}
+
+#[test]
+fn protection_without_join_label_gets_warning() {
+    let no_label = json!({ labels::JOIN: null });
+
+    let set = merge_at(protected_set(), "/spec/template/metadata/labels", &no_label);
+
     assert_warns(
-        &[unjoined],
+        "no label",
+        &[set],
         "only on a StatefulSet with the label stellar.org/join",
-        true,
-    );
-    let own = json!({ "stellar.org/team": "a", "stellar.org/project": "b", "example.org/protect": "true" });
-    assert_eq!(
-        said(&[admit_create(&merge_at(protected(), "/metadata/labels", &own))]),
-        Default::default()
     );
 }
 
 #[test]
-fn a_value_of_the_wrong_type_is_refused_in_each_place() {
-    let quotes = "put it in quotes";
-    for (path, value, words) in [
-        (
-            "/spec/template/metadata/annotations",
-            json!({ labels::PROTECT: true }),
-            quotes,
-        ),
-        (
-            "/spec/template/metadata/annotations",
-            json!({ labels::PEER_PORT: 11625 }),
-            quotes,
-        ),
-        ("/spec/template/metadata/labels", json!({ labels::JOIN: true }), quotes),
-        ("/spec/template/metadata/labels/version", json!(27.1), quotes),
-        ("/spec/selector/matchLabels/app", json!(1), quotes),
-        (
-            "/spec/volumeClaimTemplates/0/metadata/annotations/a",
-            json!(false),
-            quotes,
-        ),
-        ("/spec/template/spec/nodeSelector/a", json!(true), quotes),
-        (
-            "/spec/template/spec/containers/0/env",
-            json!([{ "name": "A", "value": 1 }]),
-            quotes,
-        ),
-        (
-            "/spec/template/metadata/annotations",
-            json!(["a"]),
-            "spec.template.metadata.annotations",
-        ),
+fn unrelated_labels_with_similar_names_get_no_warning() {
+    let user_labels = json!({ "stellar.org/team": "a", "stellar.org/project": "b", "example.org/protect": "true" });
+
+    let set = admit_create(&merge_at(protected_set(), "/metadata/labels", &user_labels));
+
+    assert_eq!(errors_and_warnings(&[set]), (String::new(), String::new()));
+}
+
+#[test]
+fn value_of_the_wrong_type_is_refused_with_the_fix() {
+    let add_quotes = "put it in quotes";
+    #[rustfmt::skip]
+    let cases = [
+        ("/spec/template/metadata/annotations", json!({ labels::PROTECT: true }), add_quotes),
+        ("/spec/template/metadata/annotations", json!({ labels::PEER_PORT: 11625 }), add_quotes),
+        ("/spec/template/metadata/labels", json!({ labels::JOIN: true }), add_quotes),
+        ("/spec/template/metadata/labels/version", json!(27.1), add_quotes),
+        ("/spec/selector/matchLabels/app", json!(1), add_quotes),
+        ("/spec/volumeClaimTemplates/0/metadata/annotations/a", json!(false), add_quotes),
+        ("/spec/template/spec/nodeSelector/a", json!(true), add_quotes),
+        ("/spec/template/spec/containers/0/env", json!([{ "name": "A", "value": 1 }]), add_quotes),
+        ("/spec/template/metadata/annotations", json!(["a"]), "spec.template.metadata.annotations"),
         ("/spec/template/metadata/annotation/a", json!("b"), "unknown field"),
         ("/spec/replicas", json!("4"), "without quotes"),
-        (
-            "/spec/updateStrategy/rollingUpdate/partition",
-            json!("3"),
-            "without quotes",
-        ),
-    ] {
-        let (errors, _) = said(&[merge_at(chart_stateful_set("a"), path, &value)]);
-        assert!(errors.contains(words), "{path} {value}: {errors}");
+        ("/spec/updateStrategy/rollingUpdate/partition", json!("3"), "without quotes"),
+    ];
+    for (path, value, advice) in cases {
+        let errors = errors(&[merge_at(chart_stateful_set("a"), path, &value)]);
+
+        assert!(errors.contains(advice), "{path} {value}: {errors}");
     }
 }
 
 #[test]
-fn a_strategy_that_protection_replaces_is_named() {
-    let set = |set, strategy: &Value| [merge_at(set, "/spec/updateStrategy", strategy)];
-    for (strategy, warns) in [
-        (json!({ "type": "RollingUpdate" }), true),
-        (json!({ "rollingUpdate": { "partition": 0 } }), true),
-        (json!({ "type": "OnDelete" }), false),
-        (json!({}), false),
-    ] {
-        assert_warns(&set(protected(), &strategy), "OutOfSync", warns);
-        assert_warns(&set(chart_stateful_set("a"), &strategy), "OutOfSync", false);
+fn update_strategy_that_protection_overrides_gets_warning() {
+    let cases = [
+        ("rolling update", json!({ "type": "RollingUpdate" }), true),
+        ("partition 0", json!({ "rollingUpdate": { "partition": 0 } }), true),
+        ("OnDelete", json!({ "type": "OnDelete" }), false),
+        ("no strategy", json!({}), false),
+    ];
+    for (case, strategy, warns) in cases {
+        let with_strategy = |set| merge_at(set, "/spec/updateStrategy", &strategy);
+
+        // A GitOps tool would report the overridden field as OutOfSync.
+        assert_warns_if(case, &[with_strategy(protected_set())], "OutOfSync", warns);
+        assert_no_warning(case, &[with_strategy(chart_stateful_set("a"))], "OutOfSync");
     }
-    let (errors, _) = said(&set(protected(), &json!({ "rollingUpdate": { "partition": 3 } })));
+}
+
+#[test]
+fn partition_is_refused_on_protected_stateful_set() {
+    let strategy = json!({ "rollingUpdate": { "partition": 3 } });
+
+    let errors = errors(&[merge_at(protected_set(), "/spec/updateStrategy", &strategy)]);
+
     assert!(errors.contains("rollingUpdate.partition"), "{errors}");
 }
 
 #[test]
-fn a_second_budget_for_protected_pods_is_named() {
+fn user_budget_that_selects_protected_pods_gets_warning() {
     let expression =
         |operator| json!({ "matchExpressions": [{ "key": "app", "operator": operator, "values": ["a"] }] });
-    for (selector, namespace, warns) in [
-        (json!({ "matchLabels": { "app": "a" } }), Some("stellar"), true),
-        (json!({ "matchLabels": { "app": "a" } }), Some("other"), false),
-        (json!({ "matchLabels": { "app": "b" } }), None, false),
-        (
-            json!({ "matchLabels": { labels::JOINED: "stellar-peers" } }),
-            None,
-            true,
-        ),
-        (
-            json!({ "matchLabels": { "statefulset.kubernetes.io/pod-name": "a-0" } }),
-            None,
-            true,
-        ),
-        (expression("In"), None, true),
-        (expression("NotIn"), None, false),
-        (json!({}), None, true),
-        (Value::Null, None, false),
-    ] {
+
+    #[rustfmt::skip]
+    let cases = [
+        ("matching label", json!({ "matchLabels": { "app": "a" } }), Some("stellar"), true),
+        ("another namespace", json!({ "matchLabels": { "app": "a" } }), Some("other"), false),
+        ("another label", json!({ "matchLabels": { "app": "b" } }), None, false),
+        ("label from the webhook", json!({ "matchLabels": { labels::JOINED: "stellar-peers" } }), None, true),
+        ("pod name", json!({ "matchLabels": { "statefulset.kubernetes.io/pod-name": "a-0" } }), None, true),
+        ("matching expression", expression("In"), None, true),
+        ("excluding expression", expression("NotIn"), None, false),
+        ("empty selector", json!({}), None, true),
+        ("no selector", Value::Null, None, false),
+    ];
+    for (case, selector, namespace, warns) in cases {
         let budget = json!({
             "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
             "metadata": { "name": "mine", "namespace": namespace }, "spec": { "selector": selector },
         });
-        assert_warns(&[budget.clone(), protected()], "PodDisruptionBudget \"mine\"", warns);
-        assert_warns(&[budget, chart_stateful_set("a")], "PodDisruptionBudget", false);
+
+        assert_warns_if(
+            case,
+            &[budget.clone(), protected_set()],
+            "PodDisruptionBudget \"mine\"",
+            warns,
+        );
+        assert_no_warning(case, &[budget, chart_stateful_set("a")], "PodDisruptionBudget");
     }
-    let mut own = user_managed_disruption_budget("stellar-peers", 3);
-    own["kind"] = json!("PodDisruptionBudget");
-    assert_warns(&[own, protected()], "PodDisruptionBudget", false);
+}
+
+#[test]
+fn budget_of_the_operator_gets_no_warning() {
+    let mut budget = user_managed_disruption_budget("stellar-peers", 3);
+    budget["kind"] = json!("PodDisruptionBudget");
+
+    assert_no_warning("operator's budget", &[budget, protected_set()], "PodDisruptionBudget");
 }
