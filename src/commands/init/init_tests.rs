@@ -1,73 +1,44 @@
-//! Tests of `stellar-operator init`. Those that need kustomize or a cluster are in `tests/control-plane/e2e`.
+//! Tests `stellar-operator init` for a private network. The tests that need kustomize or a cluster are in
+//! `tests/control-plane/e2e`.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use clap::Parser;
-
+use super::fixtures::{file_mode, parse_args, read_files, run_init};
 use super::write::{SECRETS, create};
 use super::*;
 use crate::commands::check::manifests::parse_documents;
 
-#[derive(Debug, Parser)]
-struct Init {
-    #[command(flatten)]
-    args: InitArgs,
-}
-
-fn parse(directory: &Path, flags: &[&str]) -> Result<Init, clap::Error> {
-    Init::try_parse_from([&["init", &directory.to_string_lossy(), "--horizon"], flags].concat())
-}
-
-fn parsed(directory: &Path, flags: &[&str]) -> Init {
-    parse(directory, flags).unwrap()
-}
-
-fn init(directory: &Path, flags: &[&str]) -> Result<String, InitError> {
-    let mut out = Vec::new();
-    parsed(directory, flags).args.run(&mut out)?;
-    Ok(String::from_utf8_lossy(&out).into_owned())
-}
-
-/// Runs `init` with exactly these flags.
-pub(super) fn run(directory: &Path, flags: &[&str]) -> anyhow::Result<String> {
-    let mut out = Vec::new();
-    let parsed = Init::try_parse_from([&["init", &directory.to_string_lossy()], flags].concat())?;
-    parsed.args.run(&mut out)?;
-    Ok(String::from_utf8(out)?)
-}
-
-pub(super) fn contents(directory: &Path) -> Vec<(PathBuf, String)> {
-    let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let mut all: Vec<_> = files
-        .filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?)))
-        .collect();
-    all.sort();
-    all
+/// Runs `init --horizon`, which writes every kind of file, and returns what it printed.
+fn init(directory: &Path, flags: &[&str]) -> anyhow::Result<String> {
+    run_init(directory, &[&["--horizon"], flags].concat())
 }
 
 #[test]
-fn secrets_are_new_private_ignored_and_in_no_other_place() {
+fn secrets_are_random_private_ignored_by_git_and_not_copied_elsewhere() {
     let scratch = tempfile::tempdir().unwrap();
-    let (one, other) = (scratch.path().join("it's mine"), scratch.path().join("other"));
-    let said = init(&one, &["--validators=3"]).unwrap();
-    assert!(said.contains(r"/it'\''s mine'") && !said.contains(['{', '#']), "{said}");
-    init(&other, &["--validators=3"]).unwrap();
-    let public = format!("{said}{:?}", contents(&one));
-    assert!(!public.contains("#if"), "{public}");
-    let secrets = contents(&one.join(SECRETS));
-    assert_eq!((secrets.len(), secrets[0].1.as_str()), (6, "*\n"));
-    for ((path, text), (_, others)) in secrets.iter().zip(contents(&other.join(SECRETS))).skip(1) {
-        assert_eq!(
-            fs::metadata(path).unwrap().permissions().mode() & 0o777,
-            0o600,
-            "{path:?}"
-        );
-        assert_ne!(*text, others);
-        let secret = text.lines().last().unwrap().split_once('=').unwrap().1;
-        assert!(!public.contains(secret.trim_matches([' ', '"'])), "{path:?}");
+    let first = scratch.path().join("it's mine");
+    let second = scratch.path().join("other");
+
+    let output = init(&first, &["--validators=3"]).unwrap();
+    init(&second, &["--validators=3"]).unwrap();
+
+    // The path is quoted for the shell, and no template syntax is left over.
+    assert!(output.contains(r"/it'\''s mine'"), "{output}");
+    assert!(!output.contains(['{', '#']), "{output}");
+    let public_text = format!("{output}{:?}", read_files(&first));
+    assert!(!public_text.contains("#if"), "{public_text}");
+
+    let secrets = read_files(&first.join(SECRETS));
+    assert_eq!(secrets.len(), 6);
+    let (_, gitignore) = &secrets[0];
+    assert_eq!(gitignore, "*\n");
+    for ((path, text), (_, second_text)) in secrets.iter().zip(read_files(&second.join(SECRETS))).skip(1) {
+        assert_eq!(file_mode(path) & 0o777, 0o600, "{path:?}");
+        assert_ne!(*text, second_text, "{path:?}");
+        let (_, secret) = text.lines().last().unwrap().split_once('=').unwrap();
+        assert!(!public_text.contains(secret.trim_matches([' ', '"'])), "{path:?}");
     }
 }
 
@@ -76,87 +47,102 @@ fn git_stages_no_secret_that_is_copied_into_a_clone() {
     let script = "git init -q . && git add -A && git -c user.name=a -c user.email=a@example.org commit -qm net \
         && git clone -q . ../clone && cd ../clone && mkdir net/secrets && cp ../original/net/secrets/* net/secrets/ \
         && touch net/mine && git add -A && git ls-files";
-    for present in [None, Some("mine")] {
+
+    for (case, gitignore) in [("no .gitignore", None), ("user's .gitignore", Some("mine"))] {
         let scratch = tempfile::tempdir().unwrap();
         let original = scratch.path().join("original");
-        if let Some(text) = present {
+        if let Some(text) = gitignore {
             create(&original.join("net/.gitignore"), text, 0o644).unwrap();
         }
         init(&original.join("net"), &[]).unwrap();
+
         let mut shell = Command::new("sh");
-        // A hook of git sets GIT_DIR, which would name the project's own repository.
+        // A git hook sets GIT_DIR, which would name the project's own repository.
         shell.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
         let output = shell.args(["-c", script]).current_dir(original).output().unwrap();
+
         let staged = String::from_utf8_lossy(&output.stdout);
-        assert!(
-            staged.contains("net/rpc.yaml") && !staged.contains(SECRETS),
-            "{output:?}"
-        );
-        assert_eq!(staged.contains("net/mine"), present.is_none(), "{staged}");
+        assert!(staged.contains("net/rpc.yaml"), "{case}: {output:?}");
+        assert!(!staged.contains(SECRETS), "{case}: {staged}");
+        assert_eq!(staged.contains("net/mine"), gitignore.is_none(), "{case}: {staged}");
     }
 }
 
 #[test]
-fn it_overwrites_nothing_and_writes_into_no_kustomization() {
+fn init_writes_nothing_when_a_file_or_kustomization_exists() {
     for name in ["rpc.yaml", "kustomization.yaml", "kustomization.yml", "Kustomization"] {
         let scratch = tempfile::tempdir().unwrap();
         fs::write(scratch.path().join(name), "mine").unwrap();
-        assert!(matches!(init(scratch.path(), &[]), Err(InitError::Exists(_))), "{name}");
-        assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1);
-        assert_eq!(contents(scratch.path())[0].1, "mine");
+
+        let args = parse_args(scratch.path(), &["--horizon"]).unwrap();
+        let result = args.run(&mut Vec::new());
+
+        assert!(matches!(result, Err(InitError::Exists(_))), "{name}");
+        assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1, "{name}");
+        assert_eq!(read_files(scratch.path())[0].1, "mine", "{name}");
     }
 }
 
 #[test]
-fn a_passphrase_stays_text() {
-    for text in [
+fn passphrase_is_quoted_correctly_for_yaml_toml_and_shell() {
+    for passphrase in [
         QUICKSTART,
         "2026",
         "no",
         "a: \"b\" #if c, it's \\ {root} {directory} ; é",
     ] {
         let scratch = tempfile::tempdir().unwrap();
-        let said = init(scratch.path(), &["--passphrase", text]).unwrap();
+
+        let output = init(scratch.path(), &["--passphrase", passphrase]).unwrap();
+
         let read = |name: &str| fs::read_to_string(scratch.path().join(name)).unwrap();
         for name in ["validators.yaml", "rpc.yaml", "horizon.yaml"] {
-            assert_eq!(parse_documents(name, &read(name)).unwrap()[0]["spec"]["network"], text);
+            let documents = parse_documents(name, &read(name)).unwrap();
+            assert_eq!(documents[0]["spec"]["network"], passphrase, "{name}");
         }
+
         let config: toml::Table = read("secrets/friendbot.cfg").parse().unwrap();
-        assert_eq!(config["network_passphrase"].as_str(), Some(text));
-        let word = said.lines().find_map(|line| line.split_once("--network-passphrase "));
-        let script = format!("printf %s {}", word.unwrap().1);
-        let output = Command::new("sh").args(["-c", &script]).output().unwrap();
-        assert_eq!(String::from_utf8_lossy(&output.stdout), text);
+        assert_eq!(config["network_passphrase"].as_str(), Some(passphrase));
+
+        let mut lines = output.lines();
+        let (_, quoted) = lines.find_map(|line| line.split_once("--network-passphrase ")).unwrap();
+        let script = format!("printf %s {quoted}");
+        let unquoted = Command::new("sh").args(["-c", &script]).output().unwrap().stdout;
+        assert_eq!(String::from_utf8_lossy(&unquoted), passphrase);
     }
 }
 
 #[test]
-fn the_flags_reach_the_files_and_the_next_steps() {
-    for (flags, words) in [
+fn each_flag_changes_the_files_or_the_printed_steps() {
+    let output_and_files = |flags: &[&str]| {
+        let scratch = tempfile::tempdir().unwrap();
+        let output = init(scratch.path(), flags).unwrap();
+        format!("{output}{:?}", read_files(scratch.path()))
+    };
+
+    #[rustfmt::skip]
+    let cases = [
         ("--quickstart", "network: Standalone Network ; February 2017"),
-        (
-            "--protocol-version=25",
-            "RPC cannot simulate contract calls at protocol 25",
-        ),
+        ("--protocol-version=25", "RPC cannot simulate contract calls at protocol 25"),
         ("--protocol-version=99", "do not support protocol 99"),
         ("--name=b", "knownPeersRef: { name: b-stellar-peers }"),
         ("--name=b", "wait --namespace stellar --name b\n"),
         ("--name=b", "forward --namespace stellar --name b "),
         ("--name=b", "soroban-limits --namespace stellar --name b"),
         ("--namespace=team-a", "An operator must watch the namespace team-a"),
-    ] {
-        for (flags, expected) in [(&[flags][..], true), (&[], false)] {
-            let scratch = tempfile::tempdir().unwrap();
-            let all = format!("{}{:?}", init(scratch.path(), flags).unwrap(), contents(scratch.path()));
-            assert_eq!(all.contains(words), expected, "{flags:?}: {words}");
-        }
+    ];
+    for (flag, text) in cases {
+        assert!(output_and_files(&[flag]).contains(text), "with {flag}: {text}");
+        assert!(!output_and_files(&[]).contains(text), "without {flag}: {text}");
     }
 }
 
 #[test]
-fn flags_that_cannot_work_are_refused() {
+fn invalid_or_conflicting_flags_are_refused() {
+    let parse = |flags: &[&str]| parse_args(Path::new("net"), &[&["--horizon"], flags].concat());
     let longest = "a".repeat(MAX_NAME_LENGTH);
-    assert!(parse(Path::new("net"), &["--name", &longest]).is_ok());
+    assert!(parse(&["--name", &longest]).is_ok());
+
     for flags in [
         &["--name", &format!("{longest}a")][..],
         &["--name=1a"],
@@ -169,12 +155,12 @@ fn flags_that_cannot_work_are_refused() {
         &["--passphrase=mainnet"],
         &["--protocol-version=0"],
     ] {
-        assert!(parse(Path::new("net"), flags).is_err(), "{flags:?}");
+        assert!(parse(flags).is_err(), "{flags:?}");
     }
 }
 
 #[test]
-fn the_root_account_is_that_of_stellar_core() {
+fn root_account_key_matches_the_known_key_of_testnet() {
     let root = Seed::for_root_account(&Network::parse("testnet")).unwrap();
     assert_eq!(
         root.public_key(),
@@ -183,23 +169,33 @@ fn the_root_account_is_that_of_stellar_core() {
 }
 
 #[test]
-fn a_backup_reaches_each_validator_and_its_credentials_stay_among_the_secrets() {
-    for (flag, kept) in [("--throwaway", Some(86400)), ("--validators=1", None)] {
+fn backup_flag_configures_all_validators_and_a_credentials_secret() {
+    for (flag, keep_ledgers) in [("--throwaway", Some(86400)), ("--validators=1", None)] {
         let scratch = tempfile::tempdir().unwrap();
-        let said = init(scratch.path(), &["--backup=s3://a/b/", "--name=n", flag]).unwrap();
-        assert!(said.contains("secrets/backup.env"), "{said}");
+
+        let output = init(scratch.path(), &["--backup=s3://a/b/", "--name=n", flag]).unwrap();
+
         let read = |path| fs::read_to_string(scratch.path().join(path)).unwrap();
         let shared: serde_json::Value = serde_saphyr::from_str(&read("every-validator.yaml")).unwrap();
         let history = &shared["spec"]["validatorConfig"]["history"];
         let backup = serde_json::json!({ "url": "s3://a/b", "credentialsSecretRef": "n-stellar-ledger-backup" });
-        assert_eq!((&history["backup"], history["keepLedgers"].as_u64()), (&backup, kept));
-        assert!(read("kustomization.yaml").contains("name: n-stellar-ledger-backup,"));
-        assert!(read("secrets/backup.env").contains("AWS_SECRET_ACCESS_KEY=FILL_IN"));
+        assert_eq!(history["backup"], backup, "{flag}");
+        assert_eq!(history["keepLedgers"].as_u64(), keep_ledgers, "{flag}");
+
+        assert!(output.contains("secrets/backup.env"), "{flag}: {output}");
+        assert!(
+            read("kustomization.yaml").contains("name: n-stellar-ledger-backup,"),
+            "{flag}"
+        );
+        assert!(
+            read("secrets/backup.env").contains("AWS_SECRET_ACCESS_KEY=FILL_IN"),
+            "{flag}"
+        );
     }
 }
 
 #[test]
-fn the_protocol_is_pinned_next_to_the_versions_unless_the_network_is_throwaway() {
+fn protocol_is_pinned_in_kustomization_unless_network_is_throwaway() {
     let core_tag = Images::read().unwrap().fill("{private.core.tag}");
     for (flags, protocol) in [
         (&[][..], core_tag.split('.').next().unwrap()),
@@ -209,16 +205,19 @@ fn the_protocol_is_pinned_next_to_the_versions_unless_the_network_is_throwaway()
     ] {
         let scratch = tempfile::tempdir().unwrap();
         let next_steps = init(scratch.path(), flags).unwrap();
-        run(scratch.path(), &["--add-validator"]).unwrap();
+        run_init(scratch.path(), &["--add-validator"]).unwrap();
 
-        let mut files = contents(scratch.path());
+        let mut files = read_files(scratch.path());
         files.retain(|(_, text)| text.contains("protocolVersion"));
         let [(path, text)] = &files[..] else {
-            panic!("{files:?}")
+            panic!("{flags:?}: expected one file in {files:?}")
         };
-        assert!(path.ends_with("kustomization.yaml"), "{path:?}");
-        assert!(text.contains(&format!("protocolVersion: {protocol} ")), "{text}");
-        assert!(!next_steps.contains("Warning"), "{next_steps}");
+        assert!(path.ends_with("kustomization.yaml"), "{flags:?}: {path:?}");
+        assert!(
+            text.contains(&format!("protocolVersion: {protocol} ")),
+            "{flags:?}: {text}"
+        );
+        assert!(!next_steps.contains("Warning"), "{flags:?}: {next_steps}");
     }
 }
 
@@ -226,7 +225,7 @@ fn the_protocol_is_pinned_next_to_the_versions_unless_the_network_is_throwaway()
 fn every_pod_opts_out_of_service_meshes() {
     let scratch = tempfile::tempdir().unwrap();
     init(scratch.path(), &[]).unwrap();
-    run(
+    run_init(
         &scratch.path().join("org"),
         &["--network=mainnet", "--home-domain=example.org"],
     )

@@ -79,29 +79,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_other_byte_stays() {
-        for (text, expected) in [
-            (
-                "l:\n  - a # x\n\n# y\nm: 1\n",
-                Some("l:\n  - a # x\n  - new\n\n# y\nm: 1\n"),
-            ),
-            (
-                "l:\n- a: 1\n# x\n  b: [2]\nm: 1",
-                Some("l:\n- a: 1\n# x\n  b: [2]\n- new\nm: 1"),
-            ),
-            (
-                "\u{feff}l: # x\r\n    - a",
-                Some("\u{feff}l: # x\r\n    - a\r\n    - new\r\n"),
-            ),
-            ("---\nl:\n- a\n---\n", Some("---\nl:\n- a\n- new\n---\n")),
-            ("m:\n  l: [a]\nl: [b] # x\n", Some("m:\n  l: [a]\nl: [new, b] # x\n")),
-            ("l:\n  [\n    a-b,\n  ]\n", Some("l:\n  [new, \n    a-b,\n  ]\n")),
-            ("l: &x [a]\nm: *x\n", None),
-            ("l: a\nm: [b]\n", None),
-            ("m: [a]\n", None),
-            ("{\"l\": [\"a\"]}", None),
-        ] {
-            assert_eq!(with_item(text, "l", "new").as_deref(), expected, "{text}");
+    fn with_item_extends_plain_list_and_keeps_all_other_bytes() {
+        #[rustfmt::skip]
+        let cases = [
+            ("comments", "l:\n  - a # x\n\n# y\nm: 1\n", Some("l:\n  - a # x\n  - new\n\n# y\nm: 1\n")),
+            ("items that are maps", "l:\n- a: 1\n# x\n  b: [2]\nm: 1", Some("l:\n- a: 1\n# x\n  b: [2]\n- new\nm: 1")),
+            ("BOM and CRLF", "\u{feff}l: # x\r\n    - a", Some("\u{feff}l: # x\r\n    - a\r\n    - new\r\n")),
+            ("document markers", "---\nl:\n- a\n---\n", Some("---\nl:\n- a\n- new\n---\n")),
+            ("flow list", "m:\n  l: [a]\nl: [b] # x\n", Some("m:\n  l: [a]\nl: [new, b] # x\n")),
+            ("multi-line flow list", "l:\n  [\n    a-b,\n  ]\n", Some("l:\n  [new, \n    a-b,\n  ]\n")),
+            ("anchor", "l: &x [a]\nm: *x\n", None),
+            ("not a list", "l: a\nm: [b]\n", None),
+            ("no such key", "m: [a]\n", None),
+            ("JSON", "{\"l\": [\"a\"]}", None),
+        ];
+        for (case, text, expected) in cases {
+            assert_eq!(with_item(text, "l", "new").as_deref(), expected, "{case}");
         }
     }
 }

@@ -4,6 +4,8 @@
 mod add_validator;
 #[cfg(test)]
 mod add_validator_tests;
+#[cfg(test)]
+mod fixtures;
 pub(super) mod images;
 #[cfg(test)]
 mod init_tests;

@@ -1,72 +1,103 @@
-//! Tests of `init --network`, and of `check` on its overlays. A test on a control plane renders them with kustomize.
+//! Tests `init --network`, which writes an organisation of three validators as one overlay per cluster, and tests
+//! `check` on those overlays. The `--trust` files name the other organisations in the quorum set.
+//!
+//! A test on a control plane renders the overlays with kustomize.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::init_tests::run;
+use super::fixtures::{file_mode, run_init};
 use crate::commands::check::check;
 use crate::commands::check::manifests::parse_documents;
 use crate::core_config::{QuorumSet, Seed};
 
-const MAINNET: [&str; 2] = ["--network=mainnet", "--home-domain=example.org"];
-const CONFIG: &str = "/spec/validatorConfig";
+const MAINNET: &str = "--network=mainnet";
+const HOME_DOMAIN: &str = "--home-domain=example.org";
 
-fn key(number: u8) -> String {
+fn public_key(number: u8) -> String {
     Seed::from_bytes([number; 32]).unwrap().public_key().to_owned()
 }
 
-/// The config of a stellar-core that trusts this many organisations of three.
-fn others(count: u8) -> String {
+/// Returns a stellar-core.cfg that trusts this many `organisations`, each with three validators.
+fn config_trusting(organisations: u8) -> String {
     let mut text = String::new();
-    for one in 0..count {
-        text += &format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='o{one}.example'\nQUALITY='HIGH'\n");
-        for number in one * 3..one * 3 + 3 {
+    for index in 0..organisations {
+        text += &format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='o{index}.example'\nQUALITY='HIGH'\n");
+        for number in index * 3..index * 3 + 3 {
             text += &format!(
-                "[[VALIDATORS]]\nNAME='v{number}'\nHOME_DOMAIN='o{one}.example'\nPUBLIC_KEY='{}'\n\
-                 ADDRESS='v{number}.example'\nHISTORY='curl -sf https://o{one}.example/{number}/{{0}} -o {{1}}'\n",
-                key(number)
+                "[[VALIDATORS]]\nNAME='v{number}'\nHOME_DOMAIN='o{index}.example'\nPUBLIC_KEY='{}'\n\
+                 ADDRESS='v{number}.example'\nHISTORY='curl -sf https://o{index}.example/{number}/{{0}} -o {{1}}'\n",
+                public_key(number)
             );
         }
     }
     text
 }
 
-fn init(trust: Option<&str>) -> (TempDir, anyhow::Result<String>) {
-    init_with(MAINNET, trust.as_slice())
+/// Returns the stellar.toml that the organisation at `index` in [`config_trusting`] publishes.
+fn stellar_toml(index: u8) -> String {
+    let mut text = format!("[DOCUMENTATION]\nORG_URL='https://o{index}.example/'\n");
+    for number in index * 3..index * 3 + 3 {
+        text += &format!(
+            "[[VALIDATORS]]\nALIAS='v{number}'\nDISPLAY_NAME='A'\nPUBLIC_KEY='{}'\nHOST='v{number}.example'\n\
+             HISTORY='https://o{index}.example/{number}/'\n",
+            public_key(number)
+        );
+    }
+    text
 }
 
-fn init_with(flags: [&str; 2], trust: &[&str]) -> (TempDir, anyhow::Result<String>) {
-    let (directory, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let flag = |(number, text): (u8, _)| {
-        let file = files.path().join(number.to_string());
+/// Returns the config entry for the home domain of the new organisation.
+fn own_domain(quality: &str) -> String {
+    format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='example.org'\nQUALITY='{quality}'\n")
+}
+
+/// Runs `init` with each `trusted` text as a `--trust` file, named `0`, `1` and so on.
+fn try_init(network_flag: &str, trusted: &[&str]) -> (TempDir, anyhow::Result<String>) {
+    let inputs = tempfile::tempdir().unwrap();
+    let mut flags = vec![network_flag.to_owned(), HOME_DOMAIN.to_owned()];
+    for (number, text) in trusted.iter().enumerate() {
+        let file = inputs.path().join(number.to_string());
         fs::write(&file, text).unwrap();
-        format!("--trust={}", file.display())
-    };
-    let trust: Vec<String> = (0..).zip(trust).map(flag).collect();
-    let flags: Vec<&str> = flags.into_iter().chain(trust.iter().map(String::as_str)).collect();
-    let said = run(directory.path(), &flags);
-    (directory, said)
+        flags.push(format!("--trust={}", file.display()));
+    }
+
+    let directory = tempfile::tempdir().unwrap();
+    let result = run_init(directory.path(), &flags.iter().map(String::as_str).collect::<Vec<_>>());
+    (directory, result)
+}
+
+/// Runs `init` for mainnet, and returns the directory and the printed text.
+#[track_caller]
+fn init(trusted: &[&str]) -> (TempDir, String) {
+    let (directory, result) = try_init(MAINNET, trusted);
+    (directory, result.unwrap())
 }
 
 fn read(directory: &TempDir, path: &str) -> String {
     fs::read_to_string(directory.path().join(path)).unwrap()
 }
 
-/// An overlay's StellarNode and Secrets, without the suffix of their names.
+/// An overlay's StellarNode and Secrets, without the hash that kustomize appends to their names.
 struct Overlay {
     node: Value,
     seed: Value,
     archive: Value,
 }
 
-fn overlays(directory: &TempDir, bucket: &str) -> [Overlay; 3] {
+/// Renders the overlays after the user has filled in every placeholder.
+fn render(directory: &TempDir) -> [Overlay; 3] {
+    render_with(directory, "bucket")
+}
+
+/// Renders the overlays as kustomize would, with `replacement` in place of each `FILL_IN`.
+fn render_with(directory: &TempDir, replacement: &str) -> [Overlay; 3] {
     ["cluster-1", "cluster-2", "cluster-3"].map(|cluster| {
-        let read = |path: &str| read(directory, &format!("{cluster}/{path}")).replace("FILL_IN", bucket);
+        let read = |path: &str| read(directory, &format!("{cluster}/{path}")).replace("FILL_IN", replacement);
         let object = |path: &str| parse_documents(path, &read(path)).unwrap().remove(0);
         let secret = |name: &str| {
             let mut secret = json!({ "kind": "Secret", "metadata": { "name": format!("validator-{name}") } });
@@ -76,6 +107,7 @@ fn overlays(directory: &TempDir, bucket: &str) -> [Overlay; 3] {
             }
             secret
         };
+
         let mut node = object("../base/validator.yaml");
         json_patch::merge(&mut node, &object("validator.yaml"));
         Overlay {
@@ -86,37 +118,45 @@ fn overlays(directory: &TempDir, bucket: &str) -> [Overlay; 3] {
     })
 }
 
-/// What `check` finds: the number of the overlay, and the field or the warning.
-fn findings(overlays: &[Overlay]) -> Vec<String> {
-    let file = |(number, one): (u8, &Overlay)| (number.to_string(), format!("{}{}{}", one.node, one.seed, one.archive));
-    let (reports, unreadable) = check(&(1..).zip(overlays).map(file).collect::<Vec<_>>());
-    assert!(unreadable.is_empty(), "{unreadable:?}");
-    let mut found = Vec::new();
-    for report in reports {
-        let texts = report
-            .errors
-            .into_iter()
-            .map(|error| error.field)
-            .chain(report.warnings);
-        found.extend(texts.map(|text| format!("{} {}", report.file, text.replace("spec.validatorConfig.", ""))));
+/// Runs `check`, and returns `NUMBER FIELD` for each error and `NUMBER WARNING` for each warning.
+/// The overlays are numbered from 1, and `spec.validatorConfig.` is omitted.
+fn check_messages(overlays: &[Overlay]) -> Vec<String> {
+    let mut files = Vec::new();
+    for (index, Overlay { node, seed, archive }) in overlays.iter().enumerate() {
+        files.push(((index + 1).to_string(), format!("{node}{seed}{archive}")));
     }
-    found
+    let (reports, unreadable) = check(&files);
+    assert!(unreadable.is_empty(), "{unreadable:?}");
+
+    let mut messages = Vec::new();
+    for report in reports {
+        let fields = report.errors.into_iter().map(|error| error.field);
+        for text in fields.chain(report.warnings) {
+            messages.push(format!("{} {}", report.file, text.replace("spec.validatorConfig.", "")));
+        }
+    }
+    messages
 }
 
-fn edit(overlay: &mut Overlay, field: &str, from: &str, to: &str) {
-    let value = overlay.node.pointer_mut(&format!("{CONFIG}/{field}")).unwrap();
+fn replace_in_config(overlay: &mut Overlay, field: &str, from: &str, to: &str) {
+    let value = overlay
+        .node
+        .pointer_mut(&format!("/spec/validatorConfig/{field}"))
+        .unwrap();
     assert!(value.as_str().unwrap().contains(from), "{value}");
     *value = json!(value.as_str().unwrap().replace(from, to));
 }
 
 #[test]
-fn check_names_all_that_is_left_to_fill_in() {
-    let (directory, said) = init(None);
-    assert!(!said.unwrap().contains(['{', '#']));
-    let mut found = findings(&overlays(&directory, "FILL_IN")[..1]);
-    found.sort();
+fn check_names_every_field_that_is_left_to_fill_in() {
+    let (directory, output) = init(&[]);
+    assert!(!output.contains(['{', '#']), "template syntax in {output}");
+
+    let mut messages = check_messages(&render_with(&directory, "FILL_IN")[..1]);
+
+    messages.sort();
     assert_eq!(
-        found,
+        messages,
         [
             "1 data[AWS_ACCESS_KEY_ID]",
             "1 data[AWS_DEFAULT_REGION]",
@@ -128,211 +168,207 @@ fn check_names_all_that_is_left_to_fill_in() {
         ]
     );
     // The webhook does not know the placeholder, and must not start an organisation that trusts only itself.
-    assert_eq!(findings(&overlays(&directory, "other")[..1]), ["1 quorumSet"]);
+    assert_eq!(check_messages(&render_with(&directory, "other")[..1]), ["1 quorumSet"]);
 }
 
 #[test]
 fn each_seed_is_private_and_has_its_key_in_the_public_files() {
-    let (directory, said) = init(Some(&others(3)));
+    let (directory, output) = init(&[&config_trusting(3)]);
+
     let published: toml::Table = read(&directory, "stellar.toml").parse().unwrap();
     let base = read(&directory, "base/validator.yaml");
-    let public = format!("{}{published}{base}", said.unwrap());
+    let public_text = format!("{output}{published}{base}");
     for (number, entry) in (1..).zip(published["VALIDATORS"].as_array().unwrap()) {
         let path = format!("cluster-{number}/secrets/seed.env");
         let seed = Seed::parse(read(&directory, &path).split_once('=').unwrap().1).unwrap();
-        let mode = directory.path().join(path).metadata().unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600);
+        assert_eq!(file_mode(&directory.path().join(&path)) & 0o777, 0o600, "{path}");
         assert_eq!(read(&directory, &format!("cluster-{number}/.gitignore")), "/secrets/\n");
-        assert_eq!(entry["PUBLIC_KEY"].as_str(), Some(seed.public_key()));
+        assert!(!public_text.contains(seed.expose()), "{path}");
+
+        assert_eq!(entry["PUBLIC_KEY"].as_str(), Some(seed.public_key()), "{path}");
         for field in ["PUBLIC_KEY", "HOST", "HISTORY"] {
-            assert!(base.contains(entry[field].as_str().unwrap()), "{field}");
+            assert!(base.contains(entry[field].as_str().unwrap()), "{path}: {field}");
         }
-        assert!(!public.contains(seed.expose()));
     }
-    let again = run(directory.path(), &MAINNET).unwrap_err().to_string();
-    assert!(again.contains("exists") && read(&directory, "base/validator.yaml") == base);
 }
 
 #[test]
-fn check_compares_the_overlays() {
-    type Mistake = fn(&mut [Overlay; 3]);
-    let cases: [(Mistake, &[&str]); _] = [
-        (|_| (), &[]),
-        (|all| all.iter_mut().for_each(|one| one.seed["data"] = json!({})), &[]),
-        (
-            |all| all[1].seed = all[0].seed.clone(),
-            &["1 seedSecretRef", "2 seedSecretRef"],
-        ),
-        (
-            |all| {
-                all[1].seed = all[0].seed.clone();
-                all[1].node["spec"]["suspended"] = json!(true);
-            },
-            &[],
-        ),
-        (
-            |all| edit(&mut all[2], "history/commands/put", "validator-3", "validator-2"),
-            &["2 history.commands.put", "3 history.commands.put"],
-        ),
-        (
-            |all| all[0].seed["stringData"]["STELLAR_CORE_SEED"] = json!(Seed::random().unwrap().expose()),
-            &["2 quorumSet: the set lacks G", "3 quorumSet: the set lacks G"],
-        ),
-        (
-            |all| {
-                edit(
-                    &mut all[0],
-                    "quorumSet",
-                    "\"o0.example\"\nPUBLIC",
-                    "\"example.org\"\nPUBLIC",
-                );
-            },
-            &["2 quorumSet: the set lacks G", "3 quorumSet: the set lacks G"],
-        ),
-        (
-            |all| edit(&mut all[0], "quorumSet", "core-2.", "core-3."),
-            &["1 quorumSet: two validators in this home domain have the same ADDRESS"],
-        ),
-        (
-            |all| edit(&mut all[0], "quorumSet", "/validator-2/", "/validator-3/"),
-            &["1 quorumSet: two validators in this home domain have the same HISTORY"],
-        ),
-        (
-            |all| all[2].node["spec"]["validatorConfig"]["history"] = json!({ "publish": "None" }),
-            &["3 history: this validator's entry in VALIDATORS names an archive"],
-        ),
+fn second_run_is_refused_and_overwrites_nothing() {
+    let (directory, _) = init(&[&config_trusting(3)]);
+    let base = read(&directory, "base/validator.yaml");
+
+    let error = run_init(directory.path(), &[MAINNET, HOME_DOMAIN]).unwrap_err();
+
+    assert!(error.to_string().contains("exists"), "{error}");
+    assert_eq!(read(&directory, "base/validator.yaml"), base);
+}
+
+#[test]
+fn check_reports_conflicts_between_overlays() {
+    type Change = fn(&mut [Overlay; 3]);
+    let others_lack_a_key = &["2 quorumSet: the set lacks G", "3 quorumSet: the set lacks G"];
+    #[rustfmt::skip]
+    let cases: [(&str, Change, &[&str]); _] = [
+        ("no change", |_| (), &[]),
+        ("seeds not at hand", |overlays| overlays.iter_mut().for_each(|overlay| overlay.seed["data"] = json!({})), &[]),
+        ("shared seed", |[first, second, _]| second.seed = first.seed.clone(), &["1 seedSecretRef", "2 seedSecretRef"]),
+        ("seed shared with a suspended validator", |[first, second, _]| {
+            second.seed = first.seed.clone();
+            second.node["spec"]["suspended"] = json!(true);
+        }, &[]),
+        ("shared archive", |[.., third]| {
+            replace_in_config(third, "history/commands/put", "validator-3", "validator-2");
+        }, &["2 history.commands.put", "3 history.commands.put"]),
+        ("new seed", |[first, ..]| {
+            first.seed["stringData"]["STELLAR_CORE_SEED"] = json!(Seed::random().unwrap().expose());
+        }, others_lack_a_key),
+        ("extra members in one overlay", |[first, ..]| {
+            replace_in_config(first, "quorumSet", "\"o0.example\"\nPUBLIC", "\"example.org\"\nPUBLIC");
+        }, others_lack_a_key),
+        ("duplicate address", |[first, ..]| replace_in_config(first, "quorumSet", "core-2.", "core-3."),
+            &["1 quorumSet: two validators in this home domain have the same ADDRESS"]),
+        ("duplicate archive URL", |[first, ..]| replace_in_config(first, "quorumSet", "/validator-2/", "/validator-3/"),
+            &["1 quorumSet: two validators in this home domain have the same HISTORY"]),
+        ("archive not published", |[.., third]| {
+            third.node["spec"]["validatorConfig"]["history"] = json!({ "publish": "None" });
+        }, &["3 history: this validator's entry in VALIDATORS names an archive"]),
     ];
-    let (directory, _) = init(Some(&others(4)));
-    for (mistake, expected) in cases {
-        let mut overlays = overlays(&directory, "bucket");
-        mistake(&mut overlays);
-        let found = findings(&overlays);
-        let agree = found
-            .iter()
-            .zip(expected)
-            .all(|(found, start)| found.starts_with(start));
-        assert!(agree && found.len() == expected.len(), "{expected:?}: {found:#?}");
-    }
-}
+    let (directory, _) = init(&[&config_trusting(4)]);
 
-#[test]
-fn only_the_quorum_of_a_trusted_config_is_copied() {
-    let seed = Seed::random().unwrap();
-    let own = "[[HOME_DOMAINS]]\nHOME_DOMAIN='example.org'\nQUALITY='MEDIUM'\n";
-    let secrets = format!("NODE_SEED='{0}'\nDATABASE='password=x'\n# {0}\n", seed.expose());
-    for (text, words) in [
-        (format!("{secrets}{}", others(3)), key(8)),
-        (
-            format!("\u{feff}{}", others(3).replace('\n', "\r\n").trim_end()),
-            key(8),
-        ),
-        (format!("{own}{}", others(3)), "MEDIUM".to_owned()),
-        (format!("UNSAFE_QUORUM=true\n{}", others(1)), "UNSAFE_QUORUM".to_owned()),
-        (others(3).replace("'v1'", "'{id}#if'"), "{id}#if".to_owned()),
-    ] {
-        let (directory, said) = init(Some(&text));
-        said.unwrap();
-        let base = read(&directory, "base/validator.yaml");
-        assert!(base.contains(&words), "{base}");
-        assert!(!base.contains(seed.expose()) && !base.contains("password"), "{base}");
-        let found = findings(&overlays(&directory, "bucket"));
-        assert!(found.iter().all(|text| text.contains("quorumSet: ")), "{found:?}");
-    }
-}
+    for (case, change, expected) in cases {
+        let mut overlays = render(&directory);
+        change(&mut overlays);
 
-#[test]
-fn the_first_starts_alone_where_the_others_are_no_quorum() {
-    let own = |quality| format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='example.org'\nQUALITY='{quality}'\n");
-    for (text, starts_alone) in [
-        (format!("UNSAFE_QUORUM=true\n{}", others(1)), true),
-        (format!("FAILURE_SAFETY=1\n{}", others(2)), true),
-        (format!("UNSAFE_QUORUM=true\n{}{}", own("HIGH"), others(2)), true),
-        (format!("UNSAFE_QUORUM=true\n{}{}", own("CRITICAL"), others(4)), true),
-        (others(3), false),
-        (format!("{}{}", own("MEDIUM"), others(3)), false),
-    ] {
-        let (directory, said) = init(Some(&text));
-        assert_eq!(said.unwrap().contains("/first-start "), starts_alone, "{text}");
-        assert_eq!(directory.path().join("first-start").exists(), starts_alone, "{text}");
-        if starts_alone {
-            let [mut first, ..] = overlays(&directory, "bucket");
-            let patch = parse_documents("patch", &read(&directory, "first-start/validator.yaml")).unwrap();
-            json_patch::merge(&mut first.node["spec"], &patch[0]["spec"]);
-            let spec = serde_json::from_value(first.node["spec"].clone()).unwrap();
-            let (own, stranger) = (key(100), key(0));
-            let set = QuorumSet::of_validator(&spec, &own).expect("stellar-core accepts it");
-            let foreign = |found: &&str| text.contains(*found);
-            assert_eq!(
-                set.keys()
-                    .into_iter()
-                    .filter(|found| !foreign(found))
-                    .collect::<Vec<_>>(),
-                [&own]
-            );
-            assert!(set.keys().contains(&&*stranger));
-            assert!(set.is_blocked_by(&set.keys().into_iter().filter(foreign).collect()));
+        let messages = check_messages(&overlays);
+
+        assert_eq!(messages.len(), expected.len(), "{case}: {messages:#?}");
+        for (message, start) in messages.iter().zip(expected) {
+            assert!(message.starts_with(start), "{case}: {messages:#?}");
         }
     }
 }
 
 #[test]
-fn a_trusted_config_that_cannot_work_writes_nothing() {
+fn only_quorum_settings_are_copied_from_a_trusted_config() {
     let seed = Seed::random().unwrap();
-    for (text, words) in [
-        (String::new(), "no validator of another"),
-        (
-            others(1).replace("o0.example", "example.org"),
-            "line 4: the file already has validators of example.org",
-        ),
-        (
-            format!("NODE_HOME_DOMAIN='www.Example.org'\n{}", others(3)),
-            "stellar-operator import",
-        ),
-        (
-            format!("NETWORK_PASSPHRASE='Test SDF Network ; September 2015'\n{}", others(3)),
-            "line 1: the file is for testnet",
-        ),
-        (
-            others(3).replace("v1.example", "core-testnet1.stellar.org"),
-            "line 10: core-testnet1.stellar.org belongs to SDF's testnet nodes",
-        ),
-        (
-            others(3).replace(" -o {1}", ""),
-            "line 4: HISTORY: the command lacks {1}",
-        ),
-        (others(3).replace("https://", "https://me:a@"), "password"),
-        (others(3) + "[[VALIDATOR]]", "did you mean VALIDATORS"),
-        (others(3) + "[[validators]]", "did you mean VALIDATORS"),
-        (others(3) + "[[FRIENDS]]", "line 64: stellar-core knows no key"),
-        (others(3) + "[QUORUM_SET]", "line 64: a [QUORUM_SET] does not say"),
-        (published(0), "repeat --trust"),
-        (
-            published(0).replace("ORG_URL", "URL"),
-            "add [DOCUMENTATION] with ORG_URL",
-        ),
-        (
-            published(0).replacen("VALIDATORS", "VALIDATOR", 1),
-            "line 3: a stellar.toml has no [[VALIDATOR]]",
-        ),
-        (published(0).replace("HOST", "HOTS"), "has no key"),
-        (format!("\nNODE_SEED={}", seed.expose()), "not TOML: line 2"),
-        (others(3) + &"#".repeat(512 << 10), "more than 524288 bytes"),
-        (others(3) + &"[[A]]\n".repeat(5000), "more than 5000 tables"),
-        (others(3).replace(&key(1), seed.expose()), "secret seed"),
-        (others(3).replace("v1", "v\u{2028}1"), "invisible"),
-        (others(3).replace("HIGH", "BEST"), "QUALITY"),
-        (others(1), "UNSAFE_QUORUM"),
-    ] {
-        let (directory, said) = init(Some(&text));
-        let error = format!("{:#}", said.unwrap_err());
-        assert!(error.contains(words) && !error.contains(seed.expose()), "{error}");
-        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
+    let secrets = format!("NODE_SEED='{0}'\nDATABASE='password=x'\n# {0}\n", seed.expose());
+
+    #[rustfmt::skip]
+    let cases = [
+        ("secrets in the file", format!("{secrets}{}", config_trusting(3)), public_key(8)),
+        ("BOM and CRLF", format!("\u{feff}{}", config_trusting(3).replace('\n', "\r\n").trim_end()), public_key(8)),
+        ("quality of the new organisation", own_domain("MEDIUM") + &config_trusting(3), "MEDIUM".to_owned()),
+        ("unsafe quorum", format!("UNSAFE_QUORUM=true\n{}", config_trusting(1)), "UNSAFE_QUORUM".to_owned()),
+        ("template syntax in a name", config_trusting(3).replace("'v1'", "'{id}#if'"), "{id}#if".to_owned()),
+    ];
+    for (case, trusted, copied) in cases {
+        let (directory, _) = init(&[&trusted]);
+
+        let base = read(&directory, "base/validator.yaml");
+        assert!(base.contains(&copied), "{case}: {base}");
+        assert!(!base.contains(seed.expose()), "{case}");
+        assert!(!base.contains("password"), "{case}: {base}");
+        for message in check_messages(&render(&directory)) {
+            assert!(message.contains("quorumSet: "), "{case}: {message}");
+        }
+    }
+}
+
+/// The `first-start` overlay lets the first validator vote before the other two exist.
+#[test]
+fn first_start_overlay_is_written_only_when_others_form_no_quorum() {
+    #[rustfmt::skip]
+    let cases = [
+        ("one other organisation", format!("UNSAFE_QUORUM=true\n{}", config_trusting(1)), true),
+        ("two others", format!("FAILURE_SAFETY=1\n{}", config_trusting(2)), true),
+        ("two others of equal quality", format!("UNSAFE_QUORUM=true\n{}{}", own_domain("HIGH"), config_trusting(2)),
+            true),
+        ("own organisation is critical",
+            format!("UNSAFE_QUORUM=true\n{}{}", own_domain("CRITICAL"), config_trusting(4)), true),
+        ("three others", config_trusting(3), false),
+        ("own quality is lower", format!("{}{}", own_domain("MEDIUM"), config_trusting(3)), false),
+    ];
+    for (case, trusted, needs_first_start) in cases {
+        let (directory, output) = init(&[&trusted]);
+
+        assert_eq!(output.contains("/first-start "), needs_first_start, "{case}");
+        assert_eq!(
+            directory.path().join("first-start").exists(),
+            needs_first_start,
+            "{case}"
+        );
+        if needs_first_start {
+            assert_first_start_trusts_only_itself_and_others(case, &directory, &trusted);
+        }
+    }
+}
+
+#[track_caller]
+fn assert_first_start_trusts_only_itself_and_others(case: &str, directory: &TempDir, trusted: &str) {
+    let [mut first, ..] = render(directory);
+    let patch = parse_documents("patch", &read(directory, "first-start/validator.yaml")).unwrap();
+    json_patch::merge(&mut first.node["spec"], &patch[0]["spec"]);
+    let spec = serde_json::from_value(first.node["spec"].clone()).unwrap();
+    let own_key = public_key(100);
+
+    let set = QuorumSet::of_validator(&spec, &own_key).expect(case);
+
+    let (others, members): (Vec<&str>, Vec<&str>) = set.keys().into_iter().partition(|key| trusted.contains(*key));
+    assert_eq!(members, [&own_key], "{case}");
+    assert!(others.contains(&public_key(0).as_str()), "{case}");
+    assert!(
+        set.is_blocked_by(&others.into_iter().collect()),
+        "{case}: the validator could vote alone"
+    );
+}
+
+#[test]
+fn invalid_trusted_file_is_refused_and_nothing_is_written() {
+    let seed = Seed::random().unwrap();
+    #[rustfmt::skip]
+    let cases = [
+        ("empty file", String::new(), "no validator of another"),
+        ("own validators", config_trusting(1).replace("o0.example", "example.org"),
+            "line 4: the file already has validators of example.org"),
+        ("own config", format!("NODE_HOME_DOMAIN='www.Example.org'\n{}", config_trusting(3)),
+            "stellar-operator import"),
+        ("another network", format!("NETWORK_PASSPHRASE='Test SDF Network ; September 2015'\n{}", config_trusting(3)),
+            "line 1: the file is for testnet"),
+        ("testnet address", config_trusting(3).replace("v1.example", "core-testnet1.stellar.org"),
+            "line 10: core-testnet1.stellar.org belongs to SDF's testnet nodes"),
+        ("incomplete command", config_trusting(3).replace(" -o {1}", ""), "line 4: HISTORY: the command lacks {1}"),
+        ("password in a URL", config_trusting(3).replace("https://", "https://me:a@"), "password"),
+        ("misspelt table", config_trusting(3) + "[[VALIDATOR]]", "did you mean VALIDATORS"),
+        ("lowercase table", config_trusting(3) + "[[validators]]", "did you mean VALIDATORS"),
+        ("unknown table", config_trusting(3) + "[[FRIENDS]]", "line 64: stellar-core knows no key"),
+        ("explicit quorum set", config_trusting(3) + "[QUORUM_SET]", "line 64: a [QUORUM_SET] does not say"),
+        ("only one stellar.toml", stellar_toml(0), "repeat --trust"),
+        ("stellar.toml without URL", stellar_toml(0).replace("ORG_URL", "URL"), "add [DOCUMENTATION] with ORG_URL"),
+        ("misspelt table in stellar.toml", stellar_toml(0).replacen("VALIDATORS", "VALIDATOR", 1),
+            "line 3: a stellar.toml has no [[VALIDATOR]]"),
+        ("misspelt key in stellar.toml", stellar_toml(0).replace("HOST", "HOTS"), "has no key"),
+        ("unquoted seed", format!("\nNODE_SEED={}", seed.expose()), "not TOML: line 2"),
+        ("large file", config_trusting(3) + &"#".repeat(512 << 10), "more than 524288 bytes"),
+        ("many tables", config_trusting(3) + &"[[A]]\n".repeat(5000), "more than 5000 tables"),
+        ("seed as a public key", config_trusting(3).replace(&public_key(1), seed.expose()), "secret seed"),
+        ("line separator in a name", config_trusting(3).replace("v1", "v\u{2028}1"), "invisible"),
+        ("unknown quality", config_trusting(3).replace("HIGH", "BEST"), "QUALITY"),
+        ("only one organisation", config_trusting(1), "UNSAFE_QUORUM"),
+    ];
+    for (case, trusted, message) in cases {
+        let (directory, result) = try_init(MAINNET, &[&trusted]);
+
+        let error = format!("{:#}", result.expect_err(case));
+        assert!(error.contains(message), "{case}: {error}");
+        assert!(!error.contains(seed.expose()), "{case}");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0, "{case}");
     }
 }
 
 #[test]
-fn a_trusted_file_that_adds_nobody_is_named() {
+fn second_trusted_file_without_validators_is_refused_by_name() {
     let passphrase = "NETWORK_PASSPHRASE='Public Global Stellar Network ; September 2015'";
+
     for text in [
         "",
         "\u{feff} \r\n",
@@ -341,19 +377,25 @@ fn a_trusted_file_that_adds_nobody_is_named() {
         "HTTP_PORT=1",
         passphrase,
     ] {
-        let (directory, said) = init_with(MAINNET, &[&others(3), text]);
-        let error = format!("{:#}", said.unwrap_err());
-        assert!(error.contains("/1: the file names no validator"), "{error}");
-        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
-    }
-    for text in [&others(1), "KNOWN_PEERS=['a.example']"] {
-        let said = init_with(MAINNET, &[&others(3), text]).1.unwrap();
-        assert!(said.contains("/1: the file adds no validator"), "{said}");
+        let (directory, result) = try_init(MAINNET, &[&config_trusting(3), text]);
+
+        let error = format!("{:#}", result.expect_err(text));
+        assert!(error.contains("/1: the file names no validator"), "{text:?}: {error}");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0, "{text:?}");
     }
 }
 
 #[test]
-fn flags_that_describe_no_organisation_are_refused() {
+fn second_trusted_file_that_adds_no_new_validator_gets_a_note() {
+    for text in [&config_trusting(1), "KNOWN_PEERS=['a.example']"] {
+        let (_, output) = init(&[&config_trusting(3), text]);
+
+        assert!(output.contains("/1: the file adds no validator"), "{text}: {output}");
+    }
+}
+
+#[test]
+fn incomplete_conflicting_or_invalid_flags_are_refused() {
     for flags in [
         &["--network=mainnet"][..],
         &["--home-domain=example.org"],
@@ -367,113 +409,110 @@ fn flags_that_describe_no_organisation_are_refused() {
         &["--network=mainnet", "--home-domain=192.0.2.1"],
         &["--network=mainnet", "--home-domain=more-than-an-account-holds.example"],
     ] {
-        let error = run(Path::new("/dev/null/org"), flags).unwrap_err();
+        let error = run_init(Path::new("/dev/null/org"), flags).unwrap_err();
         assert!(error.is::<clap::Error>(), "{flags:?}: {error}");
     }
 }
 
-/// The stellar.toml of one of the [`others`].
-fn published(one: u8) -> String {
-    let entries = (one * 3..one * 3 + 3).map(|number| {
-        format!(
-            "[[VALIDATORS]]\nALIAS='v{number}'\nDISPLAY_NAME='A'\nPUBLIC_KEY='{}'\nHOST='v{number}.example'\n\
-             HISTORY='https://o{one}.example/{number}/'\n",
-            key(number)
-        )
-    });
-    format!(
-        "[DOCUMENTATION]\nORG_URL='https://o{one}.example/'\n{}",
-        entries.collect::<String>()
-    )
-}
-
 #[test]
-fn stellar_toml_files_and_urls_give_the_same_set_as_a_config() {
-    let trusted = |texts: &[&str]| {
-        let (directory, said) = init_with(MAINNET, texts);
-        said.unwrap();
-        let [first, ..] = overlays(&directory, "bucket");
+fn stellar_toml_files_and_urls_give_the_same_quorum_set_as_a_config() {
+    let trusted_entries = |files: &[&str]| {
+        let (directory, _) = init(files);
+        let [first, ..] = render(&directory);
         let set = first.node["spec"]["validatorConfig"]["quorumSet"].as_str().unwrap();
+        // The organisation's own entries follow, and have random keys.
         set.split("# Your own").next().unwrap().parse::<toml::Table>().unwrap()
     };
-    let expected = trusted(&[&others(3)]);
-    assert_eq!(trusted(&[&published(0), &published(1), &published(2)]), expected);
-    assert_eq!(trusted(&[&published(1), &published(2), &others(2)]), expected);
-    assert_eq!(
-        trusted(&[&others(3).replace("curl -sf ", "").replace("{0} -o {1}", "")]),
-        expected
-    );
+    let [first, second, third] = [0, 1, 2].map(stellar_toml);
+    let bare_urls = config_trusting(3).replace("curl -sf ", "").replace("{0} -o {1}", "");
+
+    let expected = trusted_entries(&[&config_trusting(3)]);
+
+    assert_eq!(trusted_entries(&[&first, &second, &third]), expected);
+    assert_eq!(trusted_entries(&[&second, &third, &config_trusting(2)]), expected);
+    assert_eq!(trusted_entries(&[&bare_urls]), expected);
 }
 
 #[test]
-fn nothing_of_a_trusted_config_is_dropped_in_silence() {
-    let undialled = others(3).replace("ADDRESS", "#");
-    for (text, words) in [
-        (undialled.clone(), "no peer to connect to"),
-        (
-            format!("PEER_PORT=1\nLOG_COLOR=true\n{}", others(3)),
-            "left out: PEER_PORT, LOG_COLOR",
-        ),
-        (
-            others(3) + "[[HOME_DOMAINS]]\nHOME_DOMAIN='a.example'\nQUALITY='LOW'",
-            "a.example has a quality but no validator",
-        ),
+fn init_notes_settings_of_a_trusted_config_that_it_leaves_out() {
+    let node_settings = format!("PEER_PORT=1\nLOG_COLOR=true\n{}", config_trusting(3));
+    let empty_domain = config_trusting(3) + "[[HOME_DOMAINS]]\nHOME_DOMAIN='a.example'\nQUALITY='LOW'";
+
+    for (case, trusted, note) in [
+        ("node settings", node_settings, "left out: PEER_PORT, LOG_COLOR"),
+        ("empty domain", empty_domain, "a.example has a quality but no validator"),
     ] {
-        assert!(init(Some(&text)).1.unwrap().contains(words), "{words}");
+        let (_, output) = init(&[&trusted]);
+
+        assert!(output.contains(note), "{case}: {output}");
     }
-    assert!(
-        findings(&overlays(&init(Some(&undialled)).0, "bucket"))
-            .concat()
-            .contains("no peer to connect to")
-    );
-    let (directory, _) = init(Some(&format!("KNOWN_PEERS=['a']\nPREFERRED_PEERS=['b']\n{undialled}")));
-    let [first, ..] = overlays(&directory, "bucket");
+}
+
+#[test]
+fn init_and_check_warn_when_trusted_config_has_no_address() {
+    let (directory, output) = init(&[&config_trusting(3).replace("ADDRESS", "#")]);
+
+    assert!(output.contains("no peer to connect to"), "{output}");
+    let messages = check_messages(&render(&directory)).concat();
+    assert!(messages.contains("no peer to connect to"), "{messages}");
+}
+
+#[test]
+fn peers_of_a_trusted_config_become_known_peers() {
+    let no_addresses = config_trusting(3).replace("ADDRESS", "#");
+
+    let (directory, _) = init(&[&format!("KNOWN_PEERS=['a']\nPREFERRED_PEERS=['b']\n{no_addresses}")]);
+
+    let [first, ..] = render(&directory);
     assert_eq!(first.node["spec"]["validatorConfig"]["knownPeers"], json!(["a", "b"]));
 }
 
 #[test]
-fn testnet_shares_no_archive_and_no_name_with_mainnet() {
-    let mut both = ["--network=mainnet", "--network=testnet"].map(|network| {
-        let [first, ..] = overlays(&init_with([network, MAINNET[1]], &[&others(3)]).0, "bucket");
+fn testnet_shares_no_archive_or_address_with_mainnet() {
+    let mut overlays = [MAINNET, "--network=testnet"].map(|network_flag| {
+        let (directory, _) = try_init(network_flag, &[&config_trusting(3)]);
+        let [first, ..] = render(&directory);
         first
     });
+    let memory = |overlay: &Overlay| overlay.node["spec"]["resources"]["requests"]["memory"].clone();
+    assert_eq!(overlays.each_ref().map(memory), ["12Gi", "2Gi"]);
+    assert_eq!(check_messages(&overlays), Vec::<String>::new());
+
+    // `check` would notice a shared archive.
+    replace_in_config(&mut overlays[1], "history/commands/put", "testnet/", "");
     assert_eq!(
-        both.each_ref()
-            .map(|one| &one.node["spec"]["resources"]["requests"]["memory"]),
-        ["12Gi", "2Gi"]
+        check_messages(&overlays),
+        ["1 history.commands.put", "2 history.commands.put"]
     );
-    assert_eq!(findings(&both), [] as [&str; 0]);
-    edit(&mut both[1], "history/commands/put", "testnet/", "");
-    assert_eq!(findings(&both), ["1 history.commands.put", "2 history.commands.put"]);
-    edit(&mut both[1], "quorumSet", ".testnet.", ".");
+
+    // It would also notice shared addresses.
+    replace_in_config(&mut overlays[1], "quorumSet", ".testnet.", ".");
+    let messages = check_messages(&overlays).concat();
     assert!(
-        findings(&both)
-            .concat()
-            .contains("separate addresses and archives for each network")
+        messages.contains("separate addresses and archives for each network"),
+        "{messages}"
     );
 }
 
 #[test]
-fn the_three_reach_and_prefer_each_other_behind_load_balancers() {
-    let (directory, _) = init(None);
-    let service = parse_documents("peers", &read(&directory, "base/peers.yaml"))
-        .unwrap()
-        .remove(0);
-    assert_eq!(
-        service["metadata"]["annotations"]["service.beta.kubernetes.io/aws-load-balancer-scheme"],
-        "internet-facing"
-    );
-    let [first, ..] = overlays(&directory, "bucket");
-    let core: toml::Table = first.node["spec"]["validatorConfig"]["coreConfig"]
-        .as_str()
-        .unwrap()
-        .parse()
-        .unwrap();
+fn peer_service_requests_an_internet_facing_load_balancer() {
+    let (directory, _) = init(&[]);
+
+    let documents = parse_documents("peers", &read(&directory, "base/peers.yaml")).unwrap();
+    let scheme = &documents[0]["metadata"]["annotations"]["service.beta.kubernetes.io/aws-load-balancer-scheme"];
+    assert_eq!(scheme, "internet-facing");
+}
+
+#[test]
+fn validators_prefer_each_other_as_peers_by_public_key() {
+    let (directory, _) = init(&[]);
+
+    let [first, ..] = render(&directory);
+    let core_config = first.node["spec"]["validatorConfig"]["coreConfig"].as_str().unwrap();
+    let core_config: toml::Table = core_config.parse().unwrap();
     let published: toml::Table = read(&directory, "stellar.toml").parse().unwrap();
-    for place in 0..3 {
-        assert_eq!(
-            core["PREFERRED_PEER_KEYS"][place],
-            published["VALIDATORS"][place]["PUBLIC_KEY"]
-        );
+    for index in 0..3 {
+        let key = &published["VALIDATORS"][index]["PUBLIC_KEY"];
+        assert_eq!(core_config["PREFERRED_PEER_KEYS"][index], *key, "validator {index}");
     }
 }
