@@ -303,54 +303,56 @@ mod tests {
     use crate::pod_messages::Ledger;
 
     #[test]
-    fn an_env_file_counts_once_it_is_filled_in() {
-        for (text, has_credentials) in [
-            ("\u{feff}AWS_ACCESS_KEY_ID=a\r\nAWS_SECRET_ACCESS_KEY=b=\r\n", true),
-            ("# AWS_ACCESS_KEY_ID=a\n", false),
-            (include_str!("init/templates/private/backup.txt"), false),
-        ] {
-            assert_eq!(
-                parse_env_file(text.as_bytes()).unwrap().has_credentials(),
-                has_credentials,
-                "{text}"
-            );
+    fn env_file_has_credentials_only_once_they_are_filled_in() {
+        #[rustfmt::skip]
+        let cases = [
+            ("filled in, with BOM and CRLF", "\u{feff}AWS_ACCESS_KEY_ID=a\r\nAWS_SECRET_ACCESS_KEY=b=\r\n", true),
+            ("commented out", "# AWS_ACCESS_KEY_ID=a\n", false),
+            ("template from init", include_str!("init/templates/private/backup.txt"), false),
+        ];
+        for (case, text, has_credentials) in cases {
+            let settings = parse_env_file(text.as_bytes()).expect(case);
+
+            assert_eq!(settings.has_credentials(), has_credentials, "{case}");
         }
+    }
+
+    #[test]
+    fn endless_env_file_is_refused() {
         assert!(parse_env_file(io::repeat(b'#')).is_err());
     }
 
     #[test]
-    fn any_fault_fails_the_verification() {
-        for (number, fault, code, expected) in [
-            (Some(127), None, ExitCode::SUCCESS, "closed 1m 30s ago\n"),
-            (Some(127), Some("file"), ExitCode::FAILURE, "Missing or damaged: file\n"),
-            (
-                Some(127),
-                None,
-                ExitCode::SUCCESS,
-                "Not compared with its hash: newer\n",
-            ),
-            (Some(63), Some("file"), ExitCode::FAILURE, "--to-ledger 63\n"),
-            (None, Some("file"), ExitCode::FAILURE, "No ledger can be restored"),
-        ] {
-            let closed = Some(SystemTime::UNIX_EPOCH);
+    fn verdict_fails_only_when_a_file_is_damaged() {
+        #[rustfmt::skip]
+        let cases = [
+            ("intact", Some(127), None, ExitCode::SUCCESS, "closed 1m 30s ago\n"),
+            ("damaged file", Some(127), Some("file"), ExitCode::FAILURE, "Missing or damaged: file\n"),
+            ("unverified file", Some(127), None, ExitCode::SUCCESS, "Not compared with its hash: newer\n"),
+            ("older ledger restorable", Some(63), Some("file"), ExitCode::FAILURE, "--to-ledger 63\n"),
+            ("nothing restorable", None, Some("file"), ExitCode::FAILURE, "No ledger can be restored"),
+        ];
+        for (case, restorable_ledger, damaged_file, expected_code, expected_text) in cases {
             let verdict = Verdict {
                 passphrase: Some("A\u{1b}[2J".to_owned()),
                 end: 127,
                 oldest: 63,
-                restorable: number.map(|number| Restorable {
+                restorable: restorable_ledger.map(|number| Restorable {
                     ledger: Ledger { number, hash: 1 },
-                    closed_at: closed,
+                    closed_at: Some(SystemTime::UNIX_EPOCH),
                 }),
-                damaged_files: fault.into_iter().map(str::to_owned).collect(),
+                damaged_files: damaged_file.into_iter().map(str::to_owned).collect(),
                 unverified_files: ["newer".to_owned()].into(),
             };
-            let (now, mut out) = (SystemTime::UNIX_EPOCH + Duration::from_secs(90), Vec::new());
-            assert_eq!(
-                show_verdict(&verdict, &"s3://a/b".parse().unwrap(), now, &mut out).unwrap(),
-                code
-            );
-            let out = String::from_utf8(out).unwrap();
-            assert!(out.contains(expected) && !out.contains('\u{1b}'), "{out}");
+            let now = SystemTime::UNIX_EPOCH + Duration::from_secs(90);
+
+            let mut out = Vec::new();
+            let code = show_verdict(&verdict, &"s3://a/b".parse().unwrap(), now, &mut out).unwrap();
+
+            let output = String::from_utf8(out).unwrap();
+            assert_eq!(code, expected_code, "{case}");
+            assert!(output.contains(expected_text), "{case}: {output}");
+            assert!(!output.contains('\u{1b}'), "{case}: {output:?}");
         }
     }
 }

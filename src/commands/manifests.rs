@@ -59,16 +59,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_names_the_default_image_or_namespace() {
-        let (image, namespace) = ("example.org:5000/op:1".to_owned(), "123".to_owned());
+    fn image_and_namespace_flags_replace_every_default() {
+        let args = ManifestsArgs {
+            image: "example.org:5000/op:1".to_owned(),
+            namespace: "123".to_owned(),
+        };
+
         let mut out = Vec::new();
-        ManifestsArgs { image, namespace }.run(&mut out).unwrap();
+        args.run(&mut out).unwrap();
+
         let documents: Vec<serde_json::Value> = serde_saphyr::from_multiple(&String::from_utf8(out).unwrap()).unwrap();
         let text = serde_json::json!(documents).to_string();
-        for left in ["\"stellar\"", ":stellar:", ".stellar.svc", DEFAULT_OPERATOR_IMAGE] {
-            assert!(!text.contains(left), "{left}");
+        for default in ["\"stellar\"", ":stellar:", ".stellar.svc", DEFAULT_OPERATOR_IMAGE] {
+            assert!(!text.contains(default), "{default}");
         }
         assert_eq!(text.matches("\"example.org:5000/op:1\"").count(), 2);
-        assert!(text.contains("\"namespace\":\"123\""));
+        assert!(
+            text.contains("\"namespace\":\"123\""),
+            "a numeric namespace stays a string"
+        );
     }
 }

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_is_called_by_what_was_added_to_the_names_of_init() {
+    fn network_name_is_the_object_name_without_its_default_part() {
         for (role, object, name) in [
             (Role::Rpc, "rpc", ""),
             (Role::Validator, "validator-12", ""),
@@ -244,114 +244,133 @@ mod tests {
         }
     }
 
-    /// The objects that a choice selects. Each is `NAME=PASSPHRASE`, or the name of a friendbot.
-    fn chosen(name: Option<&str>, objects: &str) -> String {
-        let all = objects.split_whitespace().map(|text| match text.split_once('=') {
+    /// Returns the names of the objects that `--name` selects in namespace `a`, or the error.
+    ///
+    /// Each word in `objects` is an RPC node, written as `NAME=PASSPHRASE`, or the name of a friendbot.
+    fn select_objects(name: Option<&str>, objects: &str) -> String {
+        let parsed = objects.split_whitespace().map(|word| match word.split_once('=') {
             Some((object, passphrase)) => (Component::new(Role::Rpc, object, Some(passphrase)), object),
-            None => (Component::new(Role::Friendbot, text, None), text),
+            None => (Component::new(Role::Friendbot, word, None), word),
         });
-        let all: Vec<_> = all.collect();
-        let members: Vec<_> = all.iter().map(|(member, _)| member.clone()).collect();
-        let name = name.map(str::to_owned);
-        match (NetworkSelector { name, group: None }).select(&members, "a", "pod") {
-            Ok(network) => network
-                .filter(all)
-                .into_iter()
-                .map(|(_, object)| object)
-                .collect::<Vec<_>>()
-                .join(" "),
+        let objects: Vec<_> = parsed.collect();
+        let components: Vec<_> = objects.iter().map(|(component, _)| component.clone()).collect();
+        let selector = NetworkSelector {
+            name: name.map(str::to_owned),
+            group: None,
+        };
+
+        match selector.select(&components, "a", "pod") {
+            Ok(network) => {
+                let names: Vec<_> = network.filter(objects).into_iter().map(|(_, name)| name).collect();
+                names.join(" ")
+            }
             Err(error) => error.to_string(),
         }
     }
 
     #[test]
-    fn no_object_of_another_network_is_chosen() {
-        let two = "b-friendbot b-rpc=B friendbot rpc=A";
-        for (name, objects, expected) in [
-            (None, two, "friendbot rpc"),
-            (Some("b"), two, "b-friendbot b-rpc"),
-            (Some("b-"), two, "b-friendbot b-rpc"),
-            (None, "b-rpc=B friendbot", "friendbot"),
-            (None, "dev-friendbot dev-rpc=A", "dev-friendbot dev-rpc"),
-            (None, "api=A dev-friendbot dev-rpc=A", "api dev-friendbot dev-rpc"),
-            (None, "api=A other=B rpc=A", "api rpc"),
-            (
-                None,
-                "b-friendbot c-friendbot",
-                "namespace a has several networks: use --name b, or --name c",
-            ),
-            (
-                Some("c"),
-                two,
-                "namespace a has no network called c: use no --name, or --name b",
-            ),
-            (
-                Some("b"),
-                "",
-                "namespace a has no pod: apply the network first, or use --namespace",
-            ),
-        ] {
-            assert_eq!(chosen(name, objects), expected, "{name:?} among {objects}");
+    fn name_flag_selects_only_objects_of_that_network() {
+        let two_networks = "b-friendbot b-rpc=B friendbot rpc=A";
+        #[rustfmt::skip]
+        let cases = [
+            ("unnamed network is the default", None, two_networks, "friendbot rpc"),
+            ("by name", Some("b"), two_networks, "b-friendbot b-rpc"),
+            ("name with a hyphen", Some("b-"), two_networks, "b-friendbot b-rpc"),
+            ("only a friendbot is unnamed", None, "b-rpc=B friendbot", "friendbot"),
+            ("sole network", None, "dev-friendbot dev-rpc=A", "dev-friendbot dev-rpc"),
+            ("same passphrase", None, "api=A dev-friendbot dev-rpc=A", "api dev-friendbot dev-rpc"),
+            ("another passphrase", None, "api=A other=B rpc=A", "api rpc"),
+            ("ambiguous", None, "b-friendbot c-friendbot",
+                "namespace a has several networks: use --name b, or --name c"),
+            ("unknown name", Some("c"), two_networks,
+                "namespace a has no network called c: use no --name, or --name b"),
+            ("empty namespace", Some("b"), "", "namespace a has no pod: apply the network first, or use --namespace"),
+        ];
+        for (case, name, objects, expected) in cases {
+            assert_eq!(select_objects(name, objects), expected, "{case}");
         }
     }
 
-    #[test]
-    fn name_and_group_lead_to_each_other() {
-        let all = [
+    /// Returns validators in three groups, each with its group as passphrase. Only group `three` has a network name.
+    fn validators_in_three_groups() -> [Component; 3] {
+        let validators = [
             ("validator-1", "one"),
             ("validator-5", "two"),
             ("b-validator-1", "three"),
         ];
-        let members = all.map(|(object, group)| Component {
+        validators.map(|(name, group)| Component {
             group: Some(group.to_owned()),
-            ..Component::new(Role::Validator, object, Some(group))
-        });
-        for (_, group) in all {
-            let choice = NetworkSelector {
+            ..Component::new(Role::Validator, name, Some(group))
+        })
+    }
+
+    #[test]
+    fn group_flag_selects_servers_with_the_passphrase_of_that_group() {
+        let groups = ["one", "two", "three"];
+
+        for group in groups {
+            let selector = NetworkSelector {
                 name: None,
                 group: Some(group.to_owned()),
             };
-            let servers = all.map(|(_, network)| (Component::new(Role::Rpc, "rpc", Some(network)), network));
-            let own = choice.select(&members, "a", "pod").unwrap().filter(servers.into());
-            assert_eq!(own.iter().map(|one| one.1).collect::<Vec<_>>(), [group]);
-        }
-        for (name, expected) in [
-            (None, "given"),
-            (Some("b"), "three"),
-            (
-                Some(""),
-                "namespace a has several networks: use --group one, or --group two",
-            ),
-            (
-                Some("c"),
-                "namespace a has no network called c: use --group one, or --group three, or --group two",
-            ),
-        ] {
-            let (name, group) = (name.map(str::to_owned), "given".to_owned());
-            let found = GroupSelector { name, group }.select(&members, "a");
-            assert_eq!(found.unwrap_or_else(|error| error.to_string()), expected);
+            let servers = groups.map(|passphrase| (Component::new(Role::Rpc, "rpc", Some(passphrase)), passphrase));
+
+            let network = selector.select(&validators_in_three_groups(), "a", "pod").unwrap();
+
+            let selected = network.filter(servers.into());
+            let passphrases: Vec<_> = selected.iter().map(|(_, passphrase)| *passphrase).collect();
+            assert_eq!(passphrases, [group]);
         }
     }
 
     #[test]
-    fn a_pod_tells_its_network_also_under_a_prefix() {
-        let of = |owner: &str, name: &str, component: &str| {
+    fn name_flag_selects_the_group_of_that_network() {
+        #[rustfmt::skip]
+        let cases = [
+            ("no name", None, "given"),
+            ("named network", Some("b"), "three"),
+            ("ambiguous", Some(""), "namespace a has several networks: use --group one, or --group two"),
+            ("unknown name", Some("c"),
+                "namespace a has no network called c: use --group one, or --group three, or --group two"),
+        ];
+        for (case, name, expected) in cases {
+            let selector = GroupSelector {
+                name: name.map(str::to_owned),
+                group: "given".to_owned(),
+            };
+
+            let result = selector.select(&validators_in_three_groups(), "a");
+
+            assert_eq!(result.unwrap_or_else(|error| error.to_string()), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn from_pod_finds_role_and_network_name_of_server_pods_only() {
+        let rpc = Some((Role::Rpc, "dev".to_owned(), true));
+        let friendbot = Some((Role::Friendbot, "dev".to_owned(), false));
+
+        for (owner, name_label, component_label, expected) in [
+            ("dev-rpc-5d", "stellar-node", "sorobanrpc", rpc),
+            ("dev-friendbot-5d", "friendbot", "", friendbot),
+            ("dev-validator-1", "stellar-node", "validator", None),
+            ("shop-5d", "shop", "horizon", None),
+        ] {
             let pod = json!({
                 "metadata": {
                     "ownerReferences": [{ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": owner, "uid": "1" }],
                     "labels": {
-                        labels::NAME: name, labels::COMPONENT: component, labels::INSTANCE: "dev-rpc", TEMPLATE_HASH_LABEL: "5d",
+                        labels::NAME: name_label, labels::COMPONENT: component_label,
+                        labels::INSTANCE: "dev-rpc", TEMPLATE_HASH_LABEL: "5d",
                     },
                 },
                 "spec": { "containers": [{ "env": [{ "name": PASSPHRASE_VARIABLE, "value": "A b" }] }] },
             });
-            let member = Component::from_pod(&serde_json::from_value(pod).unwrap())?;
-            Some((member.role, member.network_name, member.passphrase.is_some()))
-        };
-        let (rpc, friendbot) = ((Role::Rpc, "dev".into(), true), (Role::Friendbot, "dev".into(), false));
-        assert_eq!(of("dev-rpc-5d", "stellar-node", "sorobanrpc"), Some(rpc));
-        assert_eq!(of("dev-friendbot-5d", "friendbot", ""), Some(friendbot));
-        assert_eq!(of("dev-validator-1", "stellar-node", "validator"), None);
-        assert_eq!(of("shop-5d", "shop", "horizon"), None);
+
+            let component = Component::from_pod(&serde_json::from_value(pod).unwrap());
+
+            let summary = component.map(|found| (found.role, found.network_name, found.passphrase.is_some()));
+            assert_eq!(summary, expected, "{owner}");
+        }
     }
 }

@@ -116,45 +116,50 @@ mod tests {
 
     async fn probe(arguments: &[&str]) -> (ExitCode, String) {
         #[derive(Debug, clap::Parser)]
-        struct Line {
+        struct CommandLine {
             #[command(flatten)]
             probe: ProbeArgs,
         }
-        let line: Line = clap::Parser::parse_from([&["probe"], arguments].concat());
+        let line: CommandLine = clap::Parser::parse_from([&["probe"], arguments].concat());
         let mut out = Vec::new();
         let code = line.probe.run(&mut out).await.unwrap();
         (code, String::from_utf8(out).unwrap())
     }
 
     #[tokio::test]
-    async fn the_network_of_a_stellar_core_is_found() {
+    async fn probe_detects_public_network_and_fails_for_another() {
         let address = fake_stellar_core("futurenet").await;
+
         let (code, output) = probe(&[&address]).await;
         assert_eq!(code, ExitCode::SUCCESS, "{output}");
         assert!(
             output.starts_with(&format!("{address}: G")) && output.contains(" on futurenet, "),
             "{output}"
         );
+
         let (code, output) = probe(&[&address, "--network", "testnet"]).await;
         assert_eq!(code, ExitCode::from(FAILED), "{output}");
         assert!(output.contains("it is not on testnet, or"), "{output}");
     }
 
     #[tokio::test]
-    async fn a_private_network_needs_its_passphrase() {
+    async fn probe_of_private_network_needs_its_passphrase() {
         let address = fake_stellar_core("My Network ; 2026").await;
+
         let (code, output) = probe(&[&address]).await;
         assert_eq!(code, ExitCode::from(FAILED), "{output}");
         assert!(output.contains("pass its passphrase with --network"), "{output}");
+
         let (code, output) = probe(&[&address, "--network", "My Network ; 2026"]).await;
         assert_eq!(code, ExitCode::SUCCESS, "{output}");
     }
 
     #[tokio::test]
-    async fn nobody_there_is_told() {
+    async fn probe_fails_when_connection_is_refused() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);
+
         let (code, output) = probe(&[&address]).await;
         assert_eq!(code, ExitCode::from(FAILED));
         assert!(output.contains("no connection: "), "{output}");

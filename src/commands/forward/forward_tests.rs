@@ -1,4 +1,4 @@
-//! The proxy between a client and servers on the loopback.
+//! Tests the HTTP proxy of `forward`, with fake pods that listen on the loopback address.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,20 +19,20 @@ use super::routes::Server;
 use super::tunnels::{ConnectError, Servers};
 use super::*;
 
-/// A network whose pods a test replaces.
+/// Stands in for the pods of a network, which a test can start and replace.
 #[derive(Default)]
-struct Network {
+struct FakeNetwork {
     /// The address of each server's ready pod.
     pods: Mutex<BTreeMap<Server, Option<SocketAddr>>>,
     /// The requests that arrived, without the pings.
-    arrived: Mutex<Vec<String>>,
-    attempts: AtomicUsize,
-    attempted: Notify,
-    /// A client closed a stream.
-    left: Notify,
+    requests: Mutex<Vec<String>>,
+    connect_attempts: AtomicUsize,
+    connect_attempted: Notify,
+    /// Signalled when the proxy closes a connection to a pod.
+    client_closed: Notify,
 }
 
-impl Servers for Arc<Network> {
+impl Servers for Arc<FakeNetwork> {
     type Stream = TcpStream;
 
     fn has(&self, server: Server) -> bool {
@@ -41,8 +41,8 @@ impl Servers for Arc<Network> {
 
     async fn open(&self, server: Server) -> Result<TcpStream, ConnectError> {
         let pod = self.pods.lock().unwrap().get(&server).copied();
-        self.attempts.fetch_add(1, SeqCst);
-        self.attempted.notify_waiters();
+        self.connect_attempts.fetch_add(1, SeqCst);
+        self.connect_attempted.notify_waiters();
         let address = pod.ok_or(ConnectError::Absent)?.ok_or(ConnectError::NotReady)?;
         TcpStream::connect(address)
             .await
@@ -50,15 +50,16 @@ impl Servers for Arc<Network> {
     }
 }
 
-impl Network {
-    /// Starts a pod that gives each request this answer. It closes the connection if the answer is empty.
-    async fn start(self: &Arc<Self>, server: Server, answer: &str) -> JoinHandle<()> {
+impl FakeNetwork {
+    /// Starts a pod that sends `response` to each request. If `response` is empty, the pod closes the connection.
+    async fn start_pod(self: &Arc<Self>, server: Server, response: &str) -> JoinHandle<()> {
         let listener = self.listen(server).await;
-        let (network, answer) = (Arc::clone(self), answer.to_owned());
+        let network = Arc::clone(self);
+        let response = response.to_owned();
         tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                connections.spawn(Arc::clone(&network).answer(server, stream, answer.clone()));
+                connections.spawn(Arc::clone(&network).serve_connection(server, stream, response.clone()));
             }
         })
     }
@@ -69,37 +70,41 @@ impl Network {
         listener
     }
 
-    async fn answer(self: Arc<Self>, server: Server, stream: TcpStream, answer: String) {
+    async fn serve_connection(self: Arc<Self>, server: Server, stream: TcpStream, response: String) {
         let mut stream = BufReader::new(stream);
         loop {
             let mut head = String::new();
             while !head.ends_with("\r\n\r\n") {
                 if stream.read_line(&mut head).await.unwrap_or(0) == 0 {
-                    return self.left.notify_one();
+                    return self.client_closed.notify_one();
                 }
             }
+
+            // The proxy pings a new connection before it sends a request.
             if head.starts_with("OPTIONS * ") {
-                stream.write_all(ok("").as_bytes()).await.unwrap();
+                stream.write_all(ok_response("").as_bytes()).await.unwrap();
                 continue;
             }
+
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
             stream.read_exact(&mut body).await.unwrap();
             let request = format!("{server} {head}{}", String::from_utf8(body).unwrap());
-            self.arrived.lock().unwrap().push(request);
-            if answer.is_empty() {
+            self.requests.lock().unwrap().push(request);
+
+            if response.is_empty() {
                 return;
             }
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
         }
     }
 
-    fn arrived(&self) -> Vec<String> {
-        self.arrived.lock().unwrap().clone()
+    fn requests(&self) -> Vec<String> {
+        self.requests.lock().unwrap().clone()
     }
 
-    /// Serves it at a free port.
-    fn forward(self: &Arc<Self>, connect_timeout: Duration) -> u16 {
+    /// Starts the proxy on a free port, and returns that port.
+    fn start_proxy(self: &Arc<Self>, connect_timeout: Duration) -> u16 {
         let (port, listeners) = listen(0).unwrap();
         let routes = proxy::router(Tunnels::new(Arc::clone(self), connect_timeout));
         tokio::spawn(serve(listeners, routes));
@@ -107,7 +112,7 @@ impl Network {
     }
 }
 
-fn ok(body: &str) -> String {
+fn ok_response(body: &str) -> String {
     format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
@@ -118,6 +123,7 @@ async fn send(port: u16, host: &str, path: &str, body: &str) -> Response<Body> {
         .await
         .unwrap();
     tokio::spawn(connection);
+
     let request = Request::builder()
         .method(if body.is_empty() { "GET" } else { "POST" })
         .uri(path)
@@ -127,7 +133,8 @@ async fn send(port: u16, host: &str, path: &str, body: &str) -> Response<Body> {
     sender.send_request(request).await.unwrap().map(Body::new)
 }
 
-async fn ask(port: u16, path: &str, body: &str) -> (StatusCode, String) {
+/// Sends a request for `localhost`, and returns the status and the body of the response.
+async fn fetch(port: u16, path: &str, body: &str) -> (StatusCode, String) {
     let (head, body) = send(port, "localhost", path, body).await.into_parts();
     let body = to_bytes(body, usize::MAX).await.unwrap();
     (head.status, String::from_utf8(body.into()).unwrap())
@@ -135,124 +142,156 @@ async fn ask(port: u16, path: &str, body: &str) -> (StatusCode, String) {
 
 #[tokio::test]
 async fn each_server_gets_its_requests_with_query_body_and_host() {
-    let network = Arc::<Network>::default();
-    let port = network.forward(CONNECT_TIMEOUT);
-    for (server, path, body, line) in [
+    let network = Arc::<FakeNetwork>::default();
+    let port = network.start_proxy(CONNECT_TIMEOUT);
+
+    for (server, path, body, request_line) in [
         (Server::Horizon, "/ledgers?order=desc", "", "GET /ledgers?order=desc"),
         (Server::Rpc, "/rpc", r#"{"method":"getHealth"}"#, "POST /"),
         (Server::Archive, "/archive/ledger/1", "", "GET /peers/ledger/1"),
         (Server::Friendbot, "/friendbot?addr=G%41", "", "GET /?addr=G%41"),
     ] {
-        network.start(server, &ok(line)).await;
-        assert_eq!(ask(port, path, body).await, (StatusCode::OK, line.to_owned()));
-        let arrived = network.arrived().pop().unwrap();
-        assert!(arrived.starts_with(&format!("{server} {line} HTTP/1.1")), "{arrived}");
-        assert!(arrived.contains(&format!("host: localhost:{port}\r\n")), "{arrived}");
-        assert!(arrived.ends_with(&format!("\r\n\r\n{body}")), "{arrived}");
+        network.start_pod(server, &ok_response(request_line)).await;
+
+        let response = fetch(port, path, body).await;
+
+        assert_eq!(response, (StatusCode::OK, request_line.to_owned()), "{server}");
+        let request = network.requests().pop().unwrap();
+        assert!(
+            request.starts_with(&format!("{server} {request_line} HTTP/1.1")),
+            "{request}"
+        );
+        assert!(request.contains(&format!("host: localhost:{port}\r\n")), "{request}");
+        assert!(request.ends_with(&format!("\r\n\r\n{body}")), "{request}");
     }
 }
 
 #[tokio::test]
-async fn each_port_advertises_its_own_friendbot() {
-    let network = Arc::<Network>::default();
-    let (rpc, call) = (r#"{"result":{"friendbotUrl":"URL"}}"#, r#"{"method":"getNetwork"}"#);
-    let root = r#"{"_links":{"friendbot":{"href":"URL{?addr}"}}}"#;
-    network.start(Server::Rpc, &ok(rpc)).await;
-    network.start(Server::Horizon, &ok(root)).await;
-    let ports = [network.forward(CONNECT_TIMEOUT), network.forward(CONNECT_TIMEOUT)];
-    assert_eq!(ask(ports[0], "/rpc", call).await.1, rpc, "it has no friendbot");
+async fn friendbot_url_in_responses_is_rewritten_to_the_proxy_port() {
+    let get_network = r#"{"method":"getNetwork"}"#;
+    let rpc_body = r#"{"result":{"friendbotUrl":"URL"}}"#;
+    let horizon_body = r#"{"_links":{"friendbot":{"href":"URL{?addr}"}}}"#;
+    let network = Arc::<FakeNetwork>::default();
+    network.start_pod(Server::Rpc, &ok_response(rpc_body)).await;
+    network.start_pod(Server::Horizon, &ok_response(horizon_body)).await;
+    let ports = [
+        network.start_proxy(CONNECT_TIMEOUT),
+        network.start_proxy(CONNECT_TIMEOUT),
+    ];
 
-    network.start(Server::Friendbot, &ok("")).await;
+    let (_, body) = fetch(ports[0], "/rpc", get_network).await;
+    assert_eq!(body, rpc_body, "the URL stays while the network has no friendbot");
+
+    network.start_pod(Server::Friendbot, &ok_response("")).await;
     for port in ports {
         let url = format!("http://localhost:{port}/friendbot");
-        assert_eq!(ask(port, "/rpc", call).await.1, rpc.replace("URL", &url));
-        assert_eq!(ask(port, "/", "").await.1, root.replace("URL", &url));
+        assert_eq!(fetch(port, "/rpc", get_network).await.1, rpc_body.replace("URL", &url));
+        assert_eq!(fetch(port, "/", "").await.1, horizon_body.replace("URL", &url));
     }
-    assert!(!network.arrived().concat().contains("gzip"), "Horizon would compress");
+    // The proxy could not rewrite a compressed response, so it must not ask for compression.
+    assert!(!network.requests().concat().contains("gzip"));
 }
 
 #[tokio::test]
-async fn an_event_arrives_before_its_stream_ends_and_the_stream_ends_with_its_client() {
-    let network = Arc::<Network>::default();
+async fn event_stream_is_forwarded_unbuffered_and_closes_with_its_client() {
+    let network = Arc::<FakeNetwork>::default();
     let endless = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\ndata: 1\n\n\r\n";
-    network.start(Server::Horizon, endless).await;
-    let mut stream = send(network.forward(CONNECT_TIMEOUT), "localhost", "/ledgers", "").await;
+    network.start_pod(Server::Horizon, endless).await;
+
+    let mut stream = send(network.start_proxy(CONNECT_TIMEOUT), "localhost", "/ledgers", "").await;
     let event = stream.frame().await.unwrap().unwrap();
     assert_eq!(event.into_data().unwrap(), "data: 1\n\n");
+
     drop(stream);
-    network.left.notified().await;
+    network.client_closed.notified().await;
 }
 
 #[tokio::test]
-async fn a_request_waits_for_the_next_pod() {
-    let network = Arc::<Network>::default();
-    let first = network.start(Server::Rpc, &ok("first")).await;
-    let port = network.forward(CONNECT_TIMEOUT);
+async fn request_waits_for_the_replacement_of_a_stopped_pod() {
+    let network = Arc::<FakeNetwork>::default();
+    let first_pod = network.start_pod(Server::Rpc, &ok_response("first")).await;
+    let port = network.start_proxy(CONNECT_TIMEOUT);
     for _ in 0..3 {
-        assert_eq!(ask(port, "/rpc", "a").await.1, "first");
+        assert_eq!(fetch(port, "/rpc", "a").await.1, "first");
     }
-    assert!(network.attempts.load(SeqCst) < 3, "a connection is used again");
-    first.abort();
-    first.await.unwrap_err();
+    assert!(
+        network.connect_attempts.load(SeqCst) < 3,
+        "the proxy reuses a connection"
+    );
+    first_pod.abort();
+    first_pod.await.unwrap_err();
 
-    // As a port-forward to a pod without its server: it opens, and then closes.
-    let stopping = network.listen(Server::Rpc).await;
+    // A port-forward to a pod whose server has stopped accepts the connection, and then closes it.
+    let stopping_pod = network.listen(Server::Rpc).await;
     #[expect(clippy::async_yields_async, reason = "the test awaits the pod's request later")]
-    let replace = async {
-        drop(stopping.accept().await);
+    let replace_pod = async {
+        drop(stopping_pod.accept().await);
         network.pods.lock().unwrap().insert(Server::Rpc, None);
-        network.attempted.notified().await;
-        network.start(Server::Rpc, &ok("second")).await
+        network.connect_attempted.notified().await;
+        network.start_pod(Server::Rpc, &ok_response("second")).await
     };
-    let (answer, _) = tokio::join!(ask(port, "/rpc", "b"), replace);
-    assert_eq!(answer, (StatusCode::OK, "second".to_owned()));
-    assert_eq!(network.arrived().len(), 4);
+    let (response, _) = tokio::join!(fetch(port, "/rpc", "b"), replace_pod);
+
+    assert_eq!(response, (StatusCode::OK, "second".to_owned()));
+    assert_eq!(network.requests().len(), 4);
 }
 
 #[tokio::test]
-async fn a_request_that_may_have_arrived_is_not_sent_again() {
-    let network = Arc::<Network>::default();
-    network.start(Server::Friendbot, "").await;
-    let (status, problem) = ask(network.forward(CONNECT_TIMEOUT), "/friendbot?addr=G", "").await;
-    assert_eq!((status, network.arrived().len()), (StatusCode::BAD_GATEWAY, 1));
-    assert!(problem.contains("may have arrived"), "{problem}");
+async fn request_that_may_have_arrived_is_not_sent_again() {
+    let network = Arc::<FakeNetwork>::default();
+    let no_response = "";
+    network.start_pod(Server::Friendbot, no_response).await;
+
+    let (status, body) = fetch(network.start_proxy(CONNECT_TIMEOUT), "/friendbot?addr=G", "").await;
+
+    assert_eq!(status, StatusCode::BAD_GATEWAY);
+    assert!(body.contains("may have arrived"), "{body}");
+    assert_eq!(network.requests().len(), 1);
 }
 
 #[tokio::test]
-async fn a_request_that_was_not_sent_says_why() {
-    let network = Arc::<Network>::default();
+async fn request_without_a_ready_pod_gets_503_with_the_reason() {
+    let network = Arc::<FakeNetwork>::default();
     network.pods.lock().unwrap().insert(Server::Rpc, None);
-    for (connect_timeout, path, why) in [
-        (Duration::ZERO, "/rpc", "not sent to RPC: the service has no ready pod"),
-        (
-            CONNECT_TIMEOUT,
-            "/",
-            "not sent to Horizon: this network has no pod for that service",
-        ),
-    ] {
-        let (status, problem) = ask(network.forward(connect_timeout), path, "").await;
-        let problem: Value = serde_json::from_str(&problem).unwrap();
-        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
-        assert!(problem["detail"].as_str().unwrap().contains(why), "{problem}");
+
+    #[rustfmt::skip]
+    let cases = [
+        ("pod not ready", Duration::ZERO, "/rpc", "not sent to RPC: the service has no ready pod"),
+        ("no such server", CONNECT_TIMEOUT, "/", "not sent to Horizon: this network has no pod for that service"),
+    ];
+    for (case, connect_timeout, path, reason) in cases {
+        let (status, body) = fetch(network.start_proxy(connect_timeout), path, "").await;
+
+        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{case}");
+        let problem: Value = serde_json::from_str(&body).unwrap();
+        assert!(
+            problem["detail"].as_str().unwrap().contains(reason),
+            "{case}: {problem}"
+        );
     }
-    assert_eq!(network.attempts.load(SeqCst), 2, "neither waited");
+    assert_eq!(network.connect_attempts.load(SeqCst), 2, "neither request is retried");
 }
 
 #[tokio::test]
-async fn a_foreign_host_and_a_huge_request_reach_no_server() {
-    let network = Arc::<Network>::default();
-    network.start(Server::Rpc, &ok("")).await;
-    let port = network.forward(CONNECT_TIMEOUT);
+async fn request_with_foreign_host_or_huge_body_reaches_no_server() {
+    let network = Arc::<FakeNetwork>::default();
+    network.start_pod(Server::Rpc, &ok_response("")).await;
+    let port = network.start_proxy(CONNECT_TIMEOUT);
+
     let foreign = send(port, "example.org", "/rpc", "a").await;
     assert_eq!(foreign.status(), StatusCode::MISDIRECTED_REQUEST);
-    let (status, _) = ask(port, "/rpc", &"a".repeat(proxy::MAX_BODY_BYTES + 1)).await;
+
+    let (status, _) = fetch(port, "/rpc", &"a".repeat(proxy::MAX_BODY_BYTES + 1)).await;
     assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
-    assert_eq!(network.attempts.load(SeqCst), 0);
+
+    assert_eq!(network.connect_attempts.load(SeqCst), 0);
 }
 
 #[tokio::test]
-async fn it_listens_on_the_loopback_and_shares_its_port_with_nobody() {
+async fn listen_binds_only_loopback_and_fails_when_any_address_is_in_use() {
     let (port, mut listeners) = listen(0).unwrap();
+
+    // There is one listener per IP version. The port stays taken until the last is closed.
     while let Some(listener) = listeners.first() {
         assert!(listener.local_addr().unwrap().ip().is_loopback());
         assert!(matches!(listen(port), Err(ForwardError::PortInUse(_))));

@@ -137,8 +137,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_paths_are_those_of_quickstart() {
-        for (path, (server, there)) in [
+    fn route_maps_quickstart_paths_to_their_servers() {
+        for (path, (server, server_path)) in [
             ("/", (Server::Horizon, "/")),
             ("/accounts/G/payments", (Server::Horizon, "/accounts/G/payments")),
             ("/archive/bucket/1", (Server::Archive, "/peers/bucket/1")),
@@ -150,12 +150,12 @@ mod tests {
             ("/friendbot", (Server::Friendbot, "/")),
             ("/friendbot/", (Server::Friendbot, "/")),
         ] {
-            assert_eq!(route(path), (server, there.to_owned()), "{path}");
+            assert_eq!(route(path), (server, server_path.to_owned()), "{path}");
         }
     }
 
     #[test]
-    fn a_name_that_others_control_is_not_local() {
+    fn is_local_accepts_only_loopback_hosts() {
         for (host, expected) in [
             ("localhost:8000", true),
             ("LocalHost", true),
@@ -173,12 +173,16 @@ mod tests {
     }
 
     #[test]
-    fn only_the_url_of_friendbot_changes() {
-        let at = |answer: &str| Advertisement::GetNetwork.rewrite(&"localhost:1".parse().unwrap(), answer.as_bytes());
+    fn rewrite_changes_only_the_friendbot_url() {
+        let rewrite = |body: &str| Advertisement::GetNetwork.rewrite(&"localhost:1".parse().unwrap(), body.as_bytes());
         let batch = r#"[{"result":{"friendbotUrl":"URL"}},{"id":18446744073709551615}]"#;
-        assert_eq!(at(batch), Some(batch.replace("URL", "http://localhost:1/friendbot")));
+
+        assert_eq!(
+            rewrite(batch),
+            Some(batch.replace("URL", "http://localhost:1/friendbot"))
+        );
         for other in [r#"{"result":{"passphrase":"A b"}}"#, r#"{"error":{}}"#, "<html>", ""] {
-            assert_eq!(at(other), None, "{other}");
+            assert_eq!(rewrite(other), None, "{other}");
         }
     }
 }

@@ -23,8 +23,8 @@ use crate::pod_messages::diagnostics::{Diagnostics, StartupProgress, Step};
 use crate::pod_messages::live;
 
 const PASSPHRASE: &str = "Private ; 2026";
-const CORRUPT: &str = "Got an exception: sqlite3_statement_backend::prepare: file is not a database";
-const WIPE: &str = "kubectl delete pvc/data-a-0 pod/a-0 --namespace stellar";
+const CORRUPTION_ERROR: &str = "Got an exception: sqlite3_statement_backend::prepare: file is not a database";
+const WIPE_COMMAND: &str = "kubectl delete pvc/data-a-0 pod/a-0 --namespace stellar";
 
 type Change = fn(&mut Observed);
 
@@ -49,7 +49,7 @@ fn target(name: &str) -> DiagnosticsTarget {
 }
 
 /// Returns the validators `a` and `b` at second 1000. Those that are not `voters` have not been Ready since second 0.
-fn network(voters: &[&str]) -> Observed {
+fn network_with_voters(voters: &[&str]) -> Observed {
     let validators = [("a", "10.0.0.1"), ("b", "10.0.0.2")].map(|(name, ip)| {
         let mut validator = member(name, ip);
         validator.network = Network::parse(PASSPHRASE);
@@ -98,13 +98,13 @@ fn load_peers(observed: &mut Observed) {
     }
 }
 
-fn sidecar_answers(observed: &mut Observed) {
+fn sidecar_responds(observed: &mut Observed) {
     observed
         .diagnostics
         .insert("a-pod".to_owned(), Some(Diagnostics::default()));
 }
 
-fn core_answers(observed: &mut Observed) {
+fn core_responds(observed: &mut Observed) {
     observed.roster.get_mut(&id("a")).polled.ledger_report = Some(ledger_report(1));
 }
 
@@ -161,7 +161,7 @@ fn row_with_status(observed: &Observed, node: Value) -> Row {
 }
 
 #[test]
-fn a_crash_comes_before_the_halt_that_it_causes() {
+fn row_shows_the_crash_rather_than_the_halt_that_it_causes() {
     for (error, status, next_step) in [
         ("protocol exceeds configured max", "ReleaseTooOld", "raise spec.version"),
         (
@@ -169,22 +169,26 @@ fn a_crash_comes_before_the_halt_that_it_causes() {
             "DatabaseTooNew",
             "that newer release",
         ),
-        (CORRUPT, "DataCorrupt", "Keep the volume"),
+        (CORRUPTION_ERROR, "DataCorrupt", "Keep the volume"),
         ("Unknown configuration entry: 'X'", "CrashLoopBackOff", "'X'"),
     ] {
-        let mut observed = network(&[]);
+        let mut observed = network_with_voters(&[]);
         crash(&mut observed, error);
         let [reason, halt] = condition(&observed, "b", "Ledger");
-        assert_eq!(reason, "Halted");
+        assert_eq!(reason, "Halted", "{error}");
 
         let row = row(&observed);
-        assert_eq!(row.status, status);
-        assert!(row.why.contains(next_step), "{row:?}");
-        assert_eq!(condition(&observed, "a", "Voting"), ["PodNotReady", &row.why]);
-        assert_eq!(condition(&observed, "a", "Stalled")[1], row.why);
+        assert_eq!(row.status, status, "{error}");
+        assert!(row.why.contains(next_step), "{error}: {row:?}");
+        assert_eq!(
+            condition(&observed, "a", "Voting"),
+            ["PodNotReady", &row.why],
+            "{error}"
+        );
+        assert_eq!(condition(&observed, "a", "Stalled")[1], row.why, "{error}");
         assert!(
             halt.starts_with("stellar/a may have caused") && halt.contains("recover"),
-            "{halt}"
+            "{error}: {halt}"
         );
     }
 }
@@ -198,14 +202,14 @@ fn postgres_error_never_advises_a_wipe() {
         ),
         ("could not extend file: No space left on device", "VolumeFull"),
     ] {
-        let mut observed = network(&["b"]);
+        let mut observed = network_with_voters(&["b"]);
         crash(&mut observed, error);
         let target = observed.roster.get_mut(&id("a")).diagnostics_target.as_mut().unwrap();
         Arc::make_mut(target).may_use_postgres = true;
 
         let row = row(&observed);
 
-        assert_eq!(row.status, status);
+        assert_eq!(row.status, status, "{error}");
         assert!(row.why.contains("PostgreSQL") && !row.why.contains("wipe"), "{row:?}");
     }
 }
@@ -229,7 +233,7 @@ fn report_unreachable_peer(observed: &mut Observed, name: &str, address: &str) {
 
 #[test]
 fn blocked_peer_port_names_the_member_and_the_port() {
-    let mut observed = network(&["b"]);
+    let mut observed = network_with_voters(&["b"]);
     report_unreachable_peer(&mut observed, "a", "10.0.0.2:11625");
 
     let row = row(&observed);
@@ -256,7 +260,7 @@ fn member_that_may_have_been_starting_is_not_reported_as_unreachable() {
         }),
     ];
     for (case, change) in cases {
-        let mut observed = network(&["b"]);
+        let mut observed = network_with_voters(&["b"]);
         report_unreachable_peer(&mut observed, "a", "10.0.0.2:11625");
 
         change(&mut observed);
@@ -267,7 +271,7 @@ fn member_that_may_have_been_starting_is_not_reported_as_unreachable() {
 
 #[test]
 fn partition_does_not_suggest_recover() {
-    let mut observed = network(&[]);
+    let mut observed = network_with_voters(&[]);
     report_unreachable_peer(&mut observed, "a", "10.0.0.2:11625");
     report_unreachable_peer(&mut observed, "b", "10.0.0.1:11625");
 
@@ -283,12 +287,12 @@ fn partition_does_not_suggest_recover() {
 }
 
 #[test]
-fn failed_download_tells_a_blocked_port_from_a_missing_file() {
+fn failed_download_distinguishes_blocked_port_from_missing_file() {
     for (case, unreachable, expected) in [
         ("blocked port", vec!["10.0.0.2:11629"], "stellar/b (port 11629)"),
         ("missing file", vec![], "a file is probably missing"),
     ] {
-        let mut observed = network(&["b"]);
+        let mut observed = network_with_voters(&["b"]);
         let diagnostics = Diagnostics {
             starting: Some(StartupProgress {
                 failed_downloads: 3,
@@ -307,7 +311,7 @@ fn failed_download_tells_a_blocked_port_from_a_missing_file() {
 
 #[test]
 fn unreachable_sidecar_is_mentioned_without_changing_the_health() {
-    let mut observed = network(&["a", "b"]);
+    let mut observed = network_with_voters(&["a", "b"]);
     load_peers(&mut observed);
     let ready_target = DiagnosticsTarget {
         is_ready: true,
@@ -328,49 +332,51 @@ fn unreachable_sidecar_is_mentioned_without_changing_the_health() {
 }
 
 #[test]
-fn a_halt_names_a_validator_only_if_its_failure_was_observed() {
+fn halt_names_a_validator_only_if_its_failure_was_observed() {
     let lose_machine: Change = |observed| {
         let problem = Problem::new(ProblemReason::MachineUnreachable, "lost");
         observed.lost_machines.problems.insert(id("a"), problem);
     };
-    for (change, is_named) in [
-        (lose_machine, true),
-        (sidecar_answers, true),
-        (core_answers, false),
-        (|_| {}, false),
+
+    for (case, change, is_named) in [
+        ("machine is lost", lose_machine, true),
+        ("only the sidecar responds", sidecar_responds, true),
+        ("stellar-core responds", core_responds, false),
+        ("nothing is known", |_| {}, false),
     ] {
-        let mut observed = network(&[]);
+        let mut observed = network_with_voters(&[]);
         change(&mut observed);
 
         let [reason, message] = condition(&observed, "b", "Ledger");
-        assert_eq!(
-            (&*reason, message.contains("stellar/a")),
-            ("Halted", is_named),
-            "{message}"
-        );
+
+        assert_eq!(reason, "Halted", "{case}");
+        assert_eq!(message.contains("stellar/a"), is_named, "{case}: {message}");
     }
 }
 
 #[test]
-fn catching_up_needs_an_answer_from_stellar_core() {
-    let cases: [(Change, &str, &str); 3] = [
-        (core_answers, "CatchingUp", "stellar-core accepts peers"),
-        (sidecar_answers, "PodNotReady", "stellar-core does not answer"),
-        (|_| {}, "PodNotReady", "the peer port is open"),
+fn status_is_catching_up_only_when_stellar_core_responds() {
+    #[rustfmt::skip]
+    let cases: [(&str, Change, &str, &str); 3] = [
+        ("stellar-core responds", core_responds, "CatchingUp", "stellar-core accepts peers"),
+        ("only the sidecar responds", sidecar_responds, "PodNotReady", "stellar-core does not answer"),
+        ("nothing is known", |_| {}, "PodNotReady", "the peer port is open"),
     ];
-    for (change, status, start) in cases {
-        let mut observed = network(&["b"]);
+    for (case, change, status, message_start) in cases {
+        let mut observed = network_with_voters(&["b"]);
         load_peers(&mut observed);
         change(&mut observed);
 
         let row = row(&observed);
-        assert!(row.status == status && row.why.starts_with(start), "{row:?}");
-        assert_eq!(condition(&observed, "a", "Voting"), [row.status, row.why]);
+
+        assert_eq!(row.status, status, "{case}");
+        assert!(row.why.starts_with(message_start), "{case}: {row:?}");
+        assert_eq!(condition(&observed, "a", "Voting"), [row.status, row.why], "{case}");
     }
 }
 
 #[test]
-fn a_wipe_is_advised_only_while_the_ledger_is_safe_elsewhere() {
+fn wipe_is_advised_only_while_the_ledger_is_safe_elsewhere() {
     #[rustfmt::skip]
     let cases: [(&str, Change, bool); 8] = [
         ("another validator votes", |_| {}, true),
@@ -380,7 +386,7 @@ fn a_wipe_is_advised_only_while_the_ledger_is_safe_elsewhere() {
         ("no other PVC", |observed| observed.roster.get_mut(&id("b")).volume.is_ephemeral = true, false),
         ("another network", |observed| observed.snapshot.validators[1].network = Network::parse("Z z"), false),
         ("a fork", |observed| {
-            core_answers(observed);
+            core_responds(observed);
             observed.roster.get_mut(&id("b")).polled.ledger_report = Some(ledger_report(2));
         }, false),
         ("a public network", |observed| {
@@ -389,21 +395,21 @@ fn a_wipe_is_advised_only_while_the_ledger_is_safe_elsewhere() {
         }, true),
     ];
     for (case, change, is_advised) in cases {
-        let mut observed = network(&["b"]);
-        crash(&mut observed, CORRUPT);
+        let mut observed = network_with_voters(&["b"]);
+        crash(&mut observed, CORRUPTION_ERROR);
         change(&mut observed);
 
         let [_, message] = condition(&observed, "a", "StorageHealthy");
-        assert_eq!(message.ends_with(WIPE), is_advised, "{case}: {message}");
+        assert_eq!(message.ends_with(WIPE_COMMAND), is_advised, "{case}: {message}");
         assert_eq!(message.contains("Keep the volume"), !is_advised, "{case}: {message}");
     }
 }
 
 /// A restore would lose the newest ledgers, although the other validators of a halted network still have them.
 #[test]
-fn a_halt_leads_to_the_runbook_and_not_to_a_restore() {
-    let mut observed = network(&[]);
-    crash(&mut observed, CORRUPT);
+fn corrupt_data_in_a_halt_leads_to_the_runbook_and_not_to_a_restore() {
+    let mut observed = network_with_voters(&[]);
+    crash(&mut observed, CORRUPTION_ERROR);
 
     let why = row(&observed).why;
     assert!(why.ends_with(r#"follow "Corrupt data" in docs/operations.md"#), "{why}");
@@ -412,52 +418,44 @@ fn a_halt_leads_to_the_runbook_and_not_to_a_restore() {
 
 #[test]
 fn peers_does_not_repeat_outdated_advice_to_wipe() {
-    let mut observed = network(&["b"]);
-    crash(&mut observed, CORRUPT);
-    assert!(row(&observed).why.ends_with(WIPE));
-
+    let mut observed = network_with_voters(&["b"]);
+    crash(&mut observed, CORRUPTION_ERROR);
+    assert!(row(&observed).why.ends_with(WIPE_COMMAND));
     let outdated = stored_node(&observed, "a");
+
+    // The only other copy of the ledger is no longer known to be safe.
     observed.snapshot.validators[1].pod = None;
-    assert!(
-        row_with_status(&observed, outdated.clone())
-            .why
-            .contains("Keep the volume")
-    );
+    let row = row_with_status(&observed, outdated.clone());
+    assert!(row.why.contains("Keep the volume"), "{row:?}");
 
     // The crash is over.
-    let mut observed = network(&["b"]);
+    let mut observed = network_with_voters(&["b"]);
     load_peers(&mut observed);
-    assert!(!row_with_status(&observed, outdated).why.contains(WIPE));
+    assert!(!row_with_status(&observed, outdated).why.contains(WIPE_COMMAND));
 }
 
 #[test]
 fn discovery_wakes_when_a_wipe_can_be_advised() {
-    let mut observed = network(&["b"]);
-    crash(&mut observed, CORRUPT);
+    let mut observed = network_with_voters(&["b"]);
+    crash(&mut observed, CORRUPTION_ERROR);
     pod_mut(&mut observed.snapshot.validators[0]).silent_since = Some(at(941));
+
+    // A wipe can be advised once `b` has voted without `a` for 60 seconds.
     assert_eq!(make_plan(&observed, &Options::default()).wake, Some(at(1001)));
 }
 
 #[test]
-fn an_unready_rpc_node_shows_the_state_of_its_captive_core() {
+fn unready_rpc_node_shows_the_state_of_its_captive_core() {
     let catch_up = Some(Step::CatchUp);
-    for (step, ledger, expected, start) in [
-        (
-            catch_up,
-            Some(19),
-            "CatchingUp",
-            "the captive core is at ledger 19 and is catching up",
-        ),
-        (catch_up, None, "CatchingUp", "the captive core is catching up"),
-        (
-            None,
-            Some(19),
-            "NotServing",
-            "the captive core is at ledger 19 and reports no catch-up",
-        ),
-        (None, None, "", ""),
-    ] {
-        let mut observed = network(&["a", "b"]);
+    #[rustfmt::skip]
+    let cases = [
+        ("catching up", catch_up, Some(19), "CatchingUp", "the captive core is at ledger 19 and is catching up"),
+        ("no ledger yet", catch_up, None, "CatchingUp", "the captive core is catching up"),
+        ("not catching up", None, Some(19), "NotServing", "the captive core is at ledger 19 and reports no catch-up"),
+        ("nothing is known", None, None, "", ""),
+    ];
+    for (case, step, ledger, expected_reason, message_start) in cases {
+        let mut observed = network_with_voters(&["a", "b"]);
         observed.consumer_pods.entry(id("rpc")).or_default();
         observed.consumers_to_diagnose.push(target("rpc"));
         observed.consumers.push(Consumer {
@@ -478,10 +476,11 @@ fn an_unready_rpc_node_shows_the_state_of_its_captive_core() {
         observed.diagnostics.insert("rpc-pod".to_owned(), Some(diagnostics));
 
         let [reason, message] = condition(&observed, "rpc", "Ledger");
-        assert!(reason == expected && message.starts_with(start), "{reason}: {message}");
+        assert_eq!(reason, expected_reason, "{case}");
+        assert!(message.starts_with(message_start), "{case}: {message}");
 
         // Only nodes with an unready pod are diagnosed.
         observed.consumers_to_diagnose.clear();
-        assert_eq!(condition(&observed, "rpc", "Ledger"), ["", ""]);
+        assert_eq!(condition(&observed, "rpc", "Ledger"), ["", ""], "{case}");
     }
 }

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_metrics_of_a_pod_are_read() {
+    fn parse_metrics_reads_state_peers_and_ledger() {
         let text = "# HELP stellar_core_ledger_num Number of the last closed ledger.\n\
                     stellar_core_ledger_num{build=\"v26\",network=\"A {Network} ; 2026\"} 81\n\
                     stellar_core_ledger_age{build=\"v26\"} 3\n\
@@ -131,6 +131,7 @@ mod tests {
                     stellar_core_synced{build=\"v26\"} 1\n\
                     stellar_health_group_peers 4\n\
                     stellar_health_group_peers_connected 3\n";
+
         let expected = Live {
             state: Some("Synced"),
             connected: Some(3),
@@ -139,6 +140,10 @@ mod tests {
             ledger_age: Some(3),
         };
         assert_eq!(parse_metrics(text), expected);
+    }
+
+    #[test]
+    fn parse_metrics_ignores_malformed_lines() {
         assert_eq!(parse_metrics("<html>\nstellar_core_ledger_num many\n"), Live::default());
     }
 }

@@ -309,18 +309,21 @@ mod tests {
     use crate::controller::samples::{at, member, pod_mut, snapshot};
     use crate::core_config::QuorumSet;
 
-    /// Voting validators whose public keys are their names.
-    fn analysed(names: &[&str], threshold: usize, keys: &[&str], away: &[&str]) -> (Vec<Row>, Vec<String>) {
+    /// The validators in the cluster. Their names are also their public keys.
+    const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+
+    /// Returns the rows and the warnings if each validator needs `threshold` of the `trusted` keys.
+    fn analyse_network(threshold: usize, trusted: &[&str], not_voting: &[&str]) -> (Vec<Row>, Vec<String>) {
         let set = Arc::new(QuorumSet {
             threshold,
-            validators: keys.iter().map(|key| (*key).to_owned()).collect(),
+            validators: trusted.iter().map(|key| (*key).to_owned()).collect(),
             inner: Vec::new(),
         });
-        let validators = names.iter().map(|name| {
+        let validators = NAMES.iter().map(|name| {
             let mut validator = member(name, "10.0.0.1");
             validator.public_key = Some((*name).to_owned());
             validator.quorum_set = Some(Arc::clone(&set));
-            pod_mut(&mut validator).voting_since = (!away.contains(name)).then(|| at(10));
+            pod_mut(&mut validator).voting_since = (!not_voting.contains(name)).then(|| at(10));
             validator
         });
         let state = OperatorState {
@@ -332,42 +335,55 @@ mod tests {
     }
 
     #[test]
-    fn the_table_says_who_can_fail() {
-        let four = ["a", "b", "c", "d"];
-        let (rows, warnings) = analysed(&four, 3, &four, &[]);
+    fn table_shows_one_spare_when_all_four_validators_vote() {
+        let (rows, warnings) = analyse_network(3, &NAMES, &[]);
+
         assert_eq!(warnings, Vec::<String>::new());
-        let text = render_table(&rows);
+        let table = render_table(&rows);
         assert!(
-            text.contains("yes     3 of 4   1          the others keep voting"),
-            "{text}"
-        );
-        let (rows, _) = analysed(&four, 3, &four, &["d"]);
-        let text = render_table(&rows);
-        assert!(
-            text.contains("3 of 4   0          stop: stellar/b, stellar/c"),
-            "{text}"
-        );
-        assert!(
-            text.contains("no      3 of 4   0          already not voting"),
-            "{text}"
-        );
-        assert!(render_graph(&rows).contains("\"stellar/b\" -> \"stellar/a\" [color=red];"));
-        let (rows, _) = analysed(&four, 3, &four, &["c", "d"]);
-        assert!(
-            render_table(&rows).contains("3 of 4   stopped"),
-            "{}",
-            render_table(&rows)
+            table.contains("yes     3 of 4   1          the others keep voting"),
+            "{table}"
         );
     }
 
     #[test]
-    fn a_network_that_can_split_is_a_warning() {
-        let four = ["a", "b", "c", "d"];
-        let (_, warnings) = analysed(&four, 2, &four, &[]);
+    fn table_and_graph_show_who_would_stop_when_no_validator_is_spare() {
+        let (rows, _) = analyse_network(3, &NAMES, &["d"]);
+
+        let table = render_table(&rows);
+        assert!(
+            table.contains("3 of 4   0          stop: stellar/b, stellar/c"),
+            "{table}"
+        );
+        assert!(
+            table.contains("no      3 of 4   0          already not voting"),
+            "{table}"
+        );
+        assert!(render_graph(&rows).contains("\"stellar/b\" -> \"stellar/a\" [color=red];"));
+    }
+
+    #[test]
+    fn table_shows_stopped_when_too_few_validators_vote() {
+        let (rows, _) = analyse_network(3, &NAMES, &["c", "d"]);
+
+        let table = render_table(&rows);
+        assert!(table.contains("3 of 4   stopped"), "{table}");
+    }
+
+    #[test]
+    fn two_disjoint_quorums_get_a_fork_warning() {
+        let (_, warnings) = analyse_network(2, &NAMES, &[]);
+
         let expected = "testnet can fork, because stellar/a, stellar/b and, separately, stellar/c, stellar/d each form";
         assert!(warnings[0].starts_with(expected), "{warnings:?}");
-        let (rows, warnings) = analysed(&four, 2, &["a", "b", "c", "d", "partner"], &[]);
-        assert_eq!(warnings, Vec::<String>::new(), "nobody knows whom the partner trusts");
+    }
+
+    /// The quorum set of a validator outside the cluster is unknown.
+    #[test]
+    fn no_fork_warning_or_spare_count_when_set_has_an_outside_validator() {
+        let (rows, warnings) = analyse_network(2, &["a", "b", "c", "d", "partner"], &[]);
+
+        assert_eq!(warnings, Vec::<String>::new());
         assert_eq!(rows[0].can_fail, None);
     }
 }

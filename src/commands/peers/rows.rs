@@ -321,11 +321,11 @@ mod tests {
     use crate::controller::discovery::decide::make_plan;
     use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
     use crate::controller::observe::observed::Observed;
-    use crate::controller::samples::{member, snapshot};
+    use crate::controller::samples::{member, snapshot, workload_mut};
 
     #[test]
-    fn a_stored_ledger_counts_where_the_command_cannot_know_better() {
-        for (reason, may_read_claims, expected) in [
+    fn row_shows_stored_ledger_condition_when_user_must_act_or_pvcs_are_unread() {
+        for (reason, may_read_pvcs, expected_health) in [
             (LedgerReason::Forked, true, Some(Health::NeedsUser)),
             (LedgerReason::NeedsConfirmation, false, Some(Health::NeedsUser)),
             (LedgerReason::Halted, false, Some(Health::NeedsUser)),
@@ -335,13 +335,15 @@ mod tests {
         ] {
             let mut validator = member("a", "10.0.0.1");
             validator.spec_hash = Some("built".to_owned());
-            crate::controller::samples::workload_mut(&mut validator).spec_hash = validator.spec_hash.clone();
-            let (id, options) = (validator.id.clone(), Options::default());
+            workload_mut(&mut validator).spec_hash = validator.spec_hash.clone();
+            let id = validator.id.clone();
             let mut observed = Observed::from(snapshot(vec![validator]));
-            let unread = (!may_read_claims).then(|| id.namespace.clone());
             observed.roster.get_mut(&id).volume.ledger_condition = Some(LedgerCondition::new(reason, "the cause"));
+            let unread_namespace = (!may_read_pvcs).then(|| id.namespace.clone());
+            let options = Options::default();
             let mut plan = make_plan(&observed, &options);
-            stored::fill_in(&mut plan, &observed, &[], &unread.into_iter().collect());
+
+            stored::fill_in(&mut plan, &observed, &[], &unread_namespace.into_iter().collect());
             let operator = OperatorState {
                 options,
                 observed,
@@ -349,19 +351,23 @@ mod tests {
             };
             let plans = [(operator, plan)];
             let row = rows(&plans).remove(0);
-            let is_shown = (row.status.as_str(), row.why.as_str()) == (reason.as_str(), "the cause");
-            assert_eq!(is_shown.then_some(row.health), expected, "{row:?}");
-            assert_eq!(dry_run::render(&plans).contains("the cause"), is_shown);
+
+            let case = format!("{reason:?}, may read PVCs: {may_read_pvcs}");
+            let is_shown = row.status == reason.as_str() && row.why == "the cause";
+            assert_eq!(is_shown.then_some(row.health), expected_health, "{case}: {row:?}");
+            assert_eq!(dry_run::render(&plans).contains("the cause"), is_shown, "{case}");
         }
     }
 
     #[test]
-    fn a_namespace_that_no_operator_watches_is_named() {
+    fn row_asks_for_an_operator_when_none_has_written_the_status() {
         let mut validator = member("a", "10.0.0.1");
-        (validator.pod, validator.workload) = (None, None);
+        validator.pod = None;
+        validator.workload = None;
         validator.spec_hash = Some("built".to_owned());
-        let (namespace, options) = (validator.id.namespace.clone(), Options::default());
+        let namespace = validator.id.namespace.clone();
         let observed = Observed::from(snapshot(vec![validator]));
+        let options = Options::default();
         let plan = make_plan(&observed, &options);
         let operator = OperatorState {
             options,
@@ -369,58 +375,59 @@ mod tests {
             unread_slots_namespace: None,
         };
         let plans = [(operator, plan)];
-        let seen = json!({ "conditions": [{ "type": "Joined", "status": "False" }] });
-        for (status, is_named) in [(json!({ "observedGeneration": -1 }), true), (seen, false)] {
+        let advice = format!("an operator must watch the namespace {namespace}");
+
+        let written_status = json!({ "conditions": [{ "type": "Joined", "status": "False" }] });
+        for (case, status, has_advice) in [
+            ("default status", json!({ "observedGeneration": -1 }), true),
+            ("written status", written_status, false),
+        ] {
             let node = json!({
                 "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode",
                 "metadata": { "name": "a", "namespace": namespace }, "status": status,
                 "spec": { "nodeType": "Validator", "network": "A b", "version": "27" },
             });
             let mut rows = rows(&plans);
+
             mark_unseen(&mut rows, &[Arc::new(serde_json::from_value(node).unwrap())]);
-            let words = format!("an operator must watch the namespace {namespace}");
-            assert_eq!(rows[0].why.ends_with(&words), is_named, "{rows:?}");
+
+            assert_eq!(rows[0].why.ends_with(&advice), has_advice, "{case}: {rows:?}");
         }
     }
 
     #[test]
-    fn no_text_of_a_tenant_is_obeyed_by_a_terminal() {
-        let evil = "a\u{1b}[2J\r\nb\u{9b}1m\u{202e}";
+    fn every_output_format_escapes_terminal_control_characters() {
+        let untrusted = "a\u{1b}[2J\r\nb\u{9b}1m\u{202e}";
         let row = Row {
             stateful_set: None,
-            namespace: evil.to_owned(),
-            name: evil.to_owned(),
-            network: evil.to_owned(),
-            list: evil.to_owned(),
-            pod: Some(evil.to_owned()),
-            address: Some(evil.to_owned()),
+            namespace: untrusted.to_owned(),
+            name: untrusted.to_owned(),
+            network: untrusted.to_owned(),
+            list: untrusted.to_owned(),
+            pod: Some(untrusted.to_owned()),
+            address: Some(untrusted.to_owned()),
             ready: true,
             known: 1,
             loaded: Some(1),
             up_to_date: Some(true),
-            pending_restart: Some(evil.to_owned()),
+            pending_restart: Some(untrusted.to_owned()),
             health: Health::Healthy,
-            status: evil.to_owned(),
-            why: evil.to_owned(),
+            status: untrusted.to_owned(),
+            why: untrusted.to_owned(),
             created: Timestamp::UNIX_EPOCH,
             live: None,
         };
+
         let rows = [row.escaped()];
-        let shown = [
-            Table::new(true).render(&rows, true, Timestamp::UNIX_EPOCH),
-            serde_json::to_string_pretty(&rows).unwrap(),
-            serde_saphyr::to_string(&rows).unwrap(),
-        ];
-        for shown in shown {
-            let lines: Vec<String> = shown.lines().map(str::to_owned).collect();
-            assert!(lines.iter().all(|line| *line == plain(line)), "{shown:?}");
+
+        let table = |with_header| Table::new(true).render(&rows, with_header, Timestamp::UNIX_EPOCH);
+        for (format, output) in [
+            ("table", table(true)),
+            ("JSON", serde_json::to_string_pretty(&rows).unwrap()),
+            ("YAML", serde_saphyr::to_string(&rows).unwrap()),
+        ] {
+            assert!(output.lines().all(|line| line == plain(line)), "{format}: {output:?}");
         }
-        assert_eq!(
-            Table::new(true)
-                .render(&rows, false, Timestamp::UNIX_EPOCH)
-                .lines()
-                .count(),
-            1
-        );
+        assert_eq!(table(false).lines().count(), 1);
     }
 }

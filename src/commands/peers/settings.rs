@@ -193,16 +193,16 @@ mod tests {
     use crate::controller::samples::{list_id, member, published_list, snapshot};
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         options: OptionOverrides,
     }
 
-    fn given(flags: &[&str]) -> OptionOverrides {
-        Line::parse_from([&["peers"], flags].concat()).options
+    fn overrides(flags: &[&str]) -> OptionOverrides {
+        CommandLine::parse_from([&["peers"], flags].concat()).options
     }
 
-    fn operator() -> Options {
+    fn operator_options() -> Options {
         Options {
             restart: RestartMode::Unlinked,
             min_ready: Duration::from_secs(7),
@@ -211,15 +211,24 @@ mod tests {
     }
 
     #[test]
-    fn a_given_flag_goes_before_the_setting_of_the_operator() {
-        assert_eq!(given(&[]).apply_to(&operator()), operator());
-        let merged = given(&["--restart", "changed", "--max-unavailable=2"]).apply_to(&operator());
-        assert_eq!(merged.restart, RestartMode::Changed, "given, though it is the default");
-        assert_eq!((merged.max_unavailable, merged.min_ready), (2, Duration::from_secs(7)));
+    fn flag_overrides_only_its_own_option_of_the_operator() {
+        assert_eq!(overrides(&[]).apply_to(&operator_options()), operator_options());
+
+        let merged = overrides(&["--restart", "changed", "--max-unavailable=2"]).apply_to(&operator_options());
+
+        assert_eq!(
+            merged.restart,
+            RestartMode::Changed,
+            "a flag counts even at its default value"
+        );
+        assert_eq!(merged.max_unavailable, 2);
+        assert_eq!(merged.min_ready, Duration::from_secs(7));
     }
 
     #[test]
-    fn each_operator_decides_about_its_own_namespaces() {
+    fn split_by_operator_gives_each_operator_its_namespaces_and_slots() {
+        // The operator in `stellar` published the lists of `a` and `c`.
+        // Namespace `b` has its own operator, and `new` has no list yet.
         let validators = ["a", "b", "c", "new"].map(|namespace| {
             let mut validator = member("validator", "10.0.0.1");
             validator.id.namespace = namespace.to_owned();
@@ -231,47 +240,46 @@ mod tests {
             operator_namespace: operator_namespace.to_owned(),
             options,
         };
-        let whole_cluster = settings("stellar", operator()).to_annotation();
-        let own = settings("b", Options::default()).to_annotation();
-        for (namespace, settings) in [("a", &whole_cluster), ("b", &own), ("c", &whole_cluster)] {
+        let cluster_wide = settings("stellar", operator_options()).to_annotation();
+        let local = settings("b", Options::default()).to_annotation();
+        for (namespace, settings) in [("a", &cluster_wide), ("b", &local), ("c", &cluster_wide)] {
             let mut list = published_list(&[]);
             list.settings = Some(settings.clone());
             snapshot.lists.insert(list_id(namespace), list.into());
         }
-        let parts = split_by_operator(&snapshot.into(), &given(&[]), Some("stellar"));
-        let unread = parts.iter().map(|part| {
-            (
-                part.unread_slots_namespace.as_deref(),
-                part.observed.snapshot.slots.len(),
-            )
-        });
-        let unread: BTreeSet<_> = unread.collect();
-        assert_eq!(
-            unread,
-            BTreeSet::from([(None, 1), (Some("b"), 0)]),
-            "each has its own slots"
-        );
-        let mut found: Vec<_> = parts
-            .iter()
-            .map(|part| {
-                let validators = part.observed.snapshot.validators.iter();
-                let namespaces: Vec<&str> = validators.map(|validator| validator.id.namespace.as_str()).collect();
-                (part.options.restart == RestartMode::Unlinked, namespaces)
-            })
-            .collect();
-        found.sort();
-        assert_eq!(found, [(false, vec!["b"]), (true, vec!["a", "c", "new"])]);
+
+        let mut operators = split_by_operator(&snapshot.into(), &overrides(&[]), Some("stellar"));
+
+        operators.sort_by_key(|operator| operator.unread_slots_namespace.clone());
+        let [cluster_wide, local] = &operators[..] else {
+            panic!("expected two operators, found {}", operators.len());
+        };
+        let namespaces = |operator: &OperatorState| -> Vec<String> {
+            let validators = operator.observed.snapshot.validators.iter();
+            validators.map(|validator| validator.id.namespace.clone()).collect()
+        };
+        assert_eq!(namespaces(cluster_wide), ["a", "c", "new"]);
+        assert_eq!(cluster_wide.options.restart, RestartMode::Unlinked);
+        assert_eq!(cluster_wide.unread_slots_namespace, None);
+        assert_eq!(cluster_wide.observed.snapshot.slots.len(), 1);
+
+        // The command has read only the restart slots in `stellar`.
+        assert_eq!(namespaces(local), ["b"]);
+        assert_ne!(local.options.restart, RestartMode::Unlinked);
+        assert_eq!(local.unread_slots_namespace.as_deref(), Some("b"));
+        assert_eq!(local.observed.snapshot.slots.len(), 0);
     }
 
     #[test]
-    fn without_a_list_the_defaults_decide() {
+    fn default_options_apply_when_no_list_has_valid_settings() {
         let mut snapshot = snapshot(vec![member("a", "10.0.0.1")]);
         let options = |snapshot: &Snapshot| {
-            let parts = split_by_operator(&snapshot.clone().into(), &given(&[]), Some("stellar"));
-            assert_eq!(parts.len(), 1);
-            parts[0].options.clone()
+            let operators = split_by_operator(&snapshot.clone().into(), &overrides(&[]), Some("stellar"));
+            assert_eq!(operators.len(), 1);
+            operators[0].options.clone()
         };
         assert_eq!(options(&snapshot), Options::default());
+
         let mut list = published_list(&[]);
         list.settings = Some("{}".to_owned());
         snapshot.lists.insert(list_id("stellar"), list.into());

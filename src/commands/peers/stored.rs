@@ -215,52 +215,49 @@ mod tests {
     use crate::controller::discovery::decide::make_plan;
     use crate::controller::organisation::tests::Cluster;
 
+    /// The command does not poll pods, so it relies on the conditions that the operator stored.
     #[test]
-    fn what_depends_on_the_answer_of_a_pod_comes_from_the_status() {
-        for ([r#type, status, reason], generation, expected) in [
-            (["UpdatePending", "True", "WaitsForTurn"], 2, Some(Health::Waiting)),
-            (["UpdatePending", "True", "WaitsForPerson"], 2, Some(Health::NeedsUser)),
-            (["UpdatePending", "True", "WaitsForPerson"], 1, None),
-            (["StorageHealthy", "False", "BytesLow"], 2, Some(Health::NeedsUser)),
-            (
-                ["ProtocolSupported", "False", "ReleaseTooOld"],
-                2,
-                Some(Health::NeedsUser),
-            ),
-            (["Reachable", "False", "NoAnswer"], 2, Some(Health::NeedsUser)),
-        ] {
+    fn row_shows_stored_condition_only_for_the_current_generation() {
+        #[rustfmt::skip]
+        let cases = [
+            ("waits for a slot", ["UpdatePending", "True", "WaitsForTurn"], 2, Some(Health::Waiting)),
+            ("waits for the user", ["UpdatePending", "True", "WaitsForPerson"], 2, Some(Health::NeedsUser)),
+            ("outdated condition", ["UpdatePending", "True", "WaitsForPerson"], 1, None),
+            ("low disk space", ["StorageHealthy", "False", "BytesLow"], 2, Some(Health::NeedsUser)),
+            ("old release", ["ProtocolSupported", "False", "ReleaseTooOld"], 2, Some(Health::NeedsUser)),
+            ("unreachable", ["Reachable", "False", "NoAnswer"], 2, Some(Health::NeedsUser)),
+        ];
+        for (case, [r#type, status, reason], observed_generation, expected_health) in cases {
             let node = json!({
                 "metadata": { "name": "b", "namespace": "stellar", "generation": 2 },
                 "spec": { "nodeType": "Validator", "network": "mainnet", "version": "27" },
                 "status": { "conditions": [{
                     "type": r#type, "status": status, "reason": reason,
-                    "message": "as stored", "observedGeneration": generation,
+                    "message": "as stored", "observedGeneration": observed_generation,
                 }] },
             });
-            let (observed, options) = (Cluster::new("mainnet", "b", "abc").0, Options::default());
+            let nodes = [Arc::new(serde_json::from_value(node).unwrap())];
+            // Of the organisation's validators a, b and c, only b runs in this cluster.
+            let observed = Cluster::new("mainnet", "b", "abc").0;
+            let options = Options::default();
             let mut plan = make_plan(&observed, &options);
-            fill_in(
-                &mut plan,
-                &observed,
-                &[Arc::new(serde_json::from_value(node).unwrap())],
-                &BTreeSet::new(),
-            );
-            let plans = [(
-                OperatorState {
-                    options,
-                    observed,
-                    unread_slots_namespace: None,
-                },
-                plan,
-            )];
-            let (row, next) = (rows(&plans).remove(0), dry_run::render(&plans));
-            assert_eq!((row.why == "as stored").then_some(row.health), expected, "{row:?}");
-            assert_eq!(
-                next.contains("as stored"),
-                r#type == "UpdatePending" && expected.is_some(),
-                "{next}"
-            );
-            assert!(!next.contains("restart-anyway"), "{next}");
+
+            fill_in(&mut plan, &observed, &nodes, &BTreeSet::new());
+
+            let operator = OperatorState {
+                options,
+                observed,
+                unread_slots_namespace: None,
+            };
+            let plans = [(operator, plan)];
+            let row = rows(&plans).remove(0);
+            let shown_health = (row.why == "as stored").then_some(row.health);
+            assert_eq!(shown_health, expected_health, "{case}: {row:?}");
+
+            let dry_run = dry_run::render(&plans);
+            let is_update_pending = r#type == "UpdatePending" && expected_health.is_some();
+            assert_eq!(dry_run.contains("as stored"), is_update_pending, "{case}: {dry_run}");
+            assert!(!dry_run.contains("restart-anyway"), "{case}: {dry_run}");
         }
     }
 }

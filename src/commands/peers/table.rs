@@ -182,23 +182,34 @@ mod tests {
         }
     }
 
+    const NARROW: bool = false;
+    const WIDE: bool = true;
+    const WITH_HEADER: bool = true;
+    const NO_HEADER: bool = false;
+
     #[test]
-    fn columns_stand_below_each_other() {
+    fn table_aligns_its_columns() {
         let now = Timestamp::from_second(300).unwrap();
         let rows = [row("a", Some(true)), row("validator-2", Some(false)), row("c", None)];
+
         assert_eq!(
-            Table::new(false).render(&rows, true, now),
+            Table::new(NARROW).render(&rows, WITH_HEADER, now),
             "NAMESPACE   NAME          NETWORK   ADDRESS          READY   LOADED   STATUS   AGE   WHY\n\
              stellar     a             testnet   10.0.0.1:11625   yes     3/3      Loaded   5m    its pod loaded all members of its group\n\
              stellar     validator-2   testnet   10.0.0.1:11625   yes     older    Loaded   5m    its pod loaded all members of its group\n\
              stellar     c             testnet   10.0.0.1:11625   yes     -        Loaded   5m    its pod loaded all members of its group\n"
         );
-        let wide = Table::new(true).render(&rows, true, now);
+
+        let wide = Table::new(WIDE).render(&rows, WITH_HEADER, now);
         assert!(wide.contains("CONFIGMAP") && wide.contains("a-0"), "{wide}");
-        assert!(!Table::new(false).render(&rows, false, now).contains("NAME"));
-        let mut live = Table::new(false);
-        live.live = true;
-        let said = Live {
+        assert!(!Table::new(NARROW).render(&rows, NO_HEADER, now).contains("NAME"));
+    }
+
+    #[test]
+    fn live_table_shows_connected_peers_and_ledger() {
+        let mut table = Table::new(NARROW);
+        table.live = true;
+        let live = Live {
             connected: Some(2),
             others: Some(3),
             ledger: Some(81),
@@ -206,19 +217,27 @@ mod tests {
             ..Live::default()
         };
         let row = Row {
-            live: Some(said),
+            live: Some(live),
             ..row("a", Some(true))
         };
-        let text = live.render(&[row], false, now);
+
+        let text = table.render(&[row], NO_HEADER, Timestamp::from_second(300).unwrap());
+
         assert!(text.contains("3/3   2/3   -   81 (4s)   Loaded"), "{text}");
     }
 
     #[test]
-    fn later_lines_stand_below_the_earlier_ones_and_have_a_time() {
-        let mut table = Table::new(false);
+    fn later_rows_keep_earlier_column_widths_and_show_the_time() {
+        let mut table = Table::new(NARROW);
         table.shows_time = true;
-        let first = table.render(&[row("validator-2", None)], true, Timestamp::from_second(59).unwrap());
-        let later = table.render(&[row("a", None)], false, Timestamp::from_second(3661).unwrap());
+
+        let first = table.render(
+            &[row("validator-2", None)],
+            WITH_HEADER,
+            Timestamp::from_second(59).unwrap(),
+        );
+        let later = table.render(&[row("a", None)], NO_HEADER, Timestamp::from_second(3661).unwrap());
+
         assert!(first.starts_with("TIME        NAMESPACE"), "{first}");
         assert!(
             later.starts_with("01:01:01Z   stellar     a             testnet"),
@@ -227,8 +246,9 @@ mod tests {
     }
 
     #[test]
-    fn an_age_is_told_in_its_greatest_unit() {
+    fn age_uses_the_largest_unit_that_fits_twice() {
         let age = |seconds| age(Timestamp::UNIX_EPOCH, Timestamp::from_second(seconds).unwrap());
+
         assert_eq!(
             [0, 119, 120, 7_199, 7_200, 172_799, 172_800].map(age),
             ["0s", "119s", "2m", "119m", "2h", "47h", "2d"]

@@ -324,11 +324,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_refusal_of_the_account_names_its_rights() {
+    fn error_mentions_account_permissions_only_for_403() {
         let refused = |code| ApiError::Refused(kube::core::Status::failure("no", "No").with_code(code).boxed());
-        for (error, names_rights) in [(refused(403), true), (refused(500), false), (ApiError::Deadline, false)] {
+
+        for (case, error, mentions_account) in [
+            ("forbidden", refused(403), true),
+            ("server error", refused(500), false),
+            ("timeout", ApiError::Deadline, false),
+        ] {
             let message = RecoverError::from(error).to_string();
-            assert_eq!(message.contains("your account"), names_rights, "{message}");
+
+            assert_eq!(message.contains("your account"), mentions_account, "{case}: {message}");
         }
     }
 }

@@ -333,36 +333,44 @@ mod tests {
 
     use super::*;
 
-    fn row(is_voting: bool, status: Value) -> Row {
+    fn stopped_row(status: Value) -> Row {
         Row {
             name: "a".to_owned(),
-            is_voting,
             status: serde_json::from_value(status).unwrap(),
             ..Row::default()
         }
     }
 
-    fn planned(phase: &str, plan: &Value) -> Row {
+    fn voting_row(status: Value) -> Row {
+        Row {
+            is_voting: true,
+            ..stopped_row(status)
+        }
+    }
+
+    fn row_with_plan(phase: &str, plan: &Value) -> Row {
         let volume = json!({ "number": 338, "hash": "ab" });
-        row(false, json!({ "phase": phase, "volume": volume, "plan": plan }))
+        stopped_row(json!({ "phase": phase, "volume": volume, "plan": plan }))
     }
 
     #[test]
-    fn a_wait_is_shown_only_if_it_lasts_and_each_state_once() {
-        let told = |phase: &str, message: &str| {
-            let mut row = row(false, json!({ "phase": phase }));
-            row.message = Some(message.to_owned());
-            [row]
-        };
-        let (mut changes, mut out) = (ChangePrinter::default(), Vec::new());
-        for (rows, polls) in [
-            (told("Recovering", "it follows"), 2),
-            (told("Comparing", "it waits for b"), POLLS_BEFORE_PRINTING - 1),
-            (told("Recovering", "it follows"), 1),
-            (told("Comparing", "it waits for c"), 2 * POLLS_BEFORE_PRINTING),
+    fn printer_shows_each_message_once_and_skips_brief_waits() {
+        let mut printer = ChangePrinter::default();
+        let mut out = Vec::new();
+
+        for (phase, message, polls) in [
+            ("Recovering", "it follows", 2),
+            ("Comparing", "it waits for b", POLLS_BEFORE_PRINTING - 1),
+            ("Recovering", "it follows", 1),
+            ("Comparing", "it waits for c", 2 * POLLS_BEFORE_PRINTING),
         ] {
-            (0..polls).for_each(|_| changes.show(&rows, &mut out).unwrap());
+            let mut rows = [stopped_row(json!({ "phase": phase }))];
+            rows[0].message = Some(message.to_owned());
+            for _ in 0..polls {
+                printer.show(&rows, &mut out).unwrap();
+            }
         }
+
         assert_eq!(
             String::from_utf8(out).unwrap(),
             "  a: it follows\n  a: it waits for c\n"
@@ -370,95 +378,103 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_confirmed_only_when_all_show_the_same_after_the_request() {
-        let asking = |hash: &str| planned("NeedsConfirmation", &json!({ "hash": hash }));
-        let in_phase = |is_voting, phase: &str| row(is_voting, json!({ "phase": phase }));
-        let (voting, plan) = (row(true, json!({})), asking("1").status.plan.unwrap());
+    fn progress_combines_the_phases_of_all_active_validators() {
+        let proposing = |hash: &str| row_with_plan("NeedsConfirmation", &json!({ "hash": hash }));
+        let voting_in = |phase: &str| voting_row(json!({ "phase": phase }));
+        let halted = stopped_row(json!({ "phase": "Halted" }));
+        let voting = voting_row(json!({}));
+        let plan = proposing("1").status.plan.unwrap();
         let suspended = Row {
             is_suspended: true,
             ..Row::default()
         };
-        let unseen = Row {
+        let request_pending = Row {
             request: Some(ComparisonRequest::parse("pod 1")),
-            ..asking("1")
+            ..proposing("1")
         };
-        for (rows, expected) in [
-            (
-                vec![asking("1"), asking("1"), suspended.clone()],
-                Progress::NeedsConfirmation(&plan),
-            ),
-            (vec![asking("1"), asking("2")], Progress::Waiting),
-            (vec![asking("1"), Row::default()], Progress::Waiting),
-            (vec![asking("1"), unseen], Progress::Waiting),
-            (vec![suspended.clone()], Progress::Waiting),
-            (vec![planned("Recovering", &json!({}))], Progress::Recovering),
-            (vec![voting.clone(), in_phase(true, "Following")], Progress::Recovering),
-            (vec![voting.clone(), in_phase(true, "Forked")], Progress::Waiting),
-            (vec![planned("Forked", &Value::Null)], Progress::Forked),
-            (vec![planned("Forked", &Value::Null), asking("1")], Progress::Waiting),
-            (vec![voting.clone(), in_phase(false, "Halted")], Progress::Halted),
-            (vec![voting, suspended], Progress::Done),
-        ] {
-            assert_eq!(Progress::from_rows(&rows), expected, "{rows:?}");
+
+        #[rustfmt::skip]
+        let cases = [
+            ("same plan", vec![proposing("1"), proposing("1"), suspended.clone()], Progress::NeedsConfirmation(&plan)),
+            ("different plans", vec![proposing("1"), proposing("2")], Progress::Waiting),
+            ("a validator has no plan", vec![proposing("1"), Row::default()], Progress::Waiting),
+            ("plan predates the request", vec![proposing("1"), request_pending], Progress::Waiting),
+            ("all suspended", vec![suspended.clone()], Progress::Waiting),
+            ("recovering", vec![row_with_plan("Recovering", &json!({}))], Progress::Recovering),
+            ("a follower remains", vec![voting.clone(), voting_in("Following")], Progress::Recovering),
+            ("a forked validator votes", vec![voting.clone(), voting_in("Forked")], Progress::Waiting),
+            ("forked", vec![row_with_plan("Forked", &Value::Null)], Progress::Forked),
+            ("forked beside a plan", vec![row_with_plan("Forked", &Value::Null), proposing("1")], Progress::Waiting),
+            ("halted", vec![voting.clone(), halted], Progress::Halted),
+            ("all active validators vote", vec![voting, suspended], Progress::Done),
+        ];
+        for (case, rows, expected) in cases {
+            assert_eq!(Progress::from_rows(&rows), expected, "{case}");
         }
     }
 
     #[test]
-    fn no_loss_is_promised_only_where_it_is_proven() {
-        for (facts, expected) in [
-            (json!({ "lossless": true }), "No ledger is lost.\n"),
-            (json!({}), "Ledgers from 339 on may have been closed."),
-            (
-                json!({ "lostUpTo": 352 }),
-                "Ledgers 339 to 352 were closed and are lost",
-            ),
-            (
-                json!({ "needsReset": ["stellar/rpc"] }),
-                "These Horizon or RPC nodes need a data reset afterwards: stellar/rpc.",
-            ),
-            (json!({}), "The operator stops any Horizon and RPC"),
-            (json!({ "notCompared": ["b\u{1b}[2J"] }), "Not compared: b"),
-        ] {
+    fn plan_lists_its_consequences_and_promises_no_loss_only_if_proven() {
+        #[rustfmt::skip]
+        let cases = [
+            ("lossless", json!({ "lossless": true }), "No ledger is lost.\n"),
+            ("loss unknown", json!({}), "Ledgers from 339 on may have been closed."),
+            ("loss known", json!({ "lostUpTo": 352 }), "Ledgers 339 to 352 were closed and are lost"),
+            ("consumer needs a reset", json!({ "needsReset": ["stellar/rpc"] }),
+                "These Horizon or RPC nodes need a data reset afterwards: stellar/rpc."),
+            ("consumers are stopped", json!({}), "The operator stops any Horizon and RPC"),
+            ("validator not compared", json!({ "notCompared": ["b\u{1b}[2J"] }), "Not compared: b"),
+        ];
+        for (case, plan_fields, expected) in cases {
             let mut plan = json!({ "ledger": 338 });
-            json_patch::merge(&mut plan, &facts);
-            let (rows, mut out) = ([planned("NeedsConfirmation", &plan)], Vec::new());
+            json_patch::merge(&mut plan, &plan_fields);
+            let rows = [row_with_plan("NeedsConfirmation", &plan)];
+
+            let mut out = Vec::new();
             show_plan(&rows, rows[0].status.plan.as_ref().unwrap(), &mut out).unwrap();
-            let printed = String::from_utf8(out).unwrap();
-            let first = "The plan:\n  a: its volume holds ledger 338 (hash ab); it resumes from that ledger\n";
-            assert!(printed.starts_with(first) && printed.contains(expected), "{printed}");
-            assert_eq!(printed.contains("No ledger is lost"), facts["lossless"] == true);
-            assert!(!printed.contains('\u{1b}'));
+
+            let output = String::from_utf8(out).unwrap();
+            let start = "The plan:\n  a: its volume holds ledger 338 (hash ab); it resumes from that ledger\n";
+            assert!(output.starts_with(start), "{case}: {output}");
+            assert!(output.contains(expected), "{case}: {output}");
+            assert_eq!(
+                output.contains("No ledger is lost"),
+                plan_fields["lossless"] == true,
+                "{case}"
+            );
+            assert!(!output.contains('\u{1b}'), "{case}: {output:?}");
         }
     }
 
     #[test]
-    fn a_restore_shows_its_progress_or_the_file_that_it_waits_for() {
+    fn restore_shows_its_progress_or_the_damaged_file_that_blocks_it() {
         let damage = json!({
             "type": "BackupCurrent", "status": "False", "reason": "BackupDamaged", "message": "a file is damaged",
             "lastTransitionTime": "2026-01-01T00:00:00Z",
         });
-        let (fetching, replaying) = (json!({ "fetchedBytes": 2_500_000 }), json!({ "replayedLedger": 70 }));
-        for (conditions, restore, counts, expected) in [
-            (json!([]), &fetching, true, "  a: fetched 2.5 MB of the backup\n"),
-            (json!([damage]), &fetching, false, "  a: a file is damaged\n"),
-            (
-                json!([damage]),
-                &replaying,
-                true,
-                "  a: replaying the backup, now at ledger 70\n",
-            ),
-        ] {
+        let fetching = json!({ "fetchedBytes": 2_500_000 });
+        let replaying = json!({ "replayedLedger": 70 });
+
+        #[rustfmt::skip]
+        let cases = [
+            ("fetching", json!([]), &fetching, true, "  a: fetched 2.5 MB of the backup\n"),
+            ("fetch is blocked", json!([damage]), &fetching, false, "  a: a file is damaged\n"),
+            ("replaying despite damage", json!([damage]), &replaying, true,
+                "  a: replaying the backup, now at ledger 70\n"),
+        ];
+        for (case, conditions, restore, has_progress, expected) in cases {
             let node = json!({
                 "metadata": { "name": "a" },
                 "spec": { "nodeType": "Validator", "network": "A b", "version": "27" },
                 "status": { "conditions": conditions, "restore": restore },
             });
-            let (rows, mut out) = ([Row::from_node(&serde_json::from_value(node).unwrap())], Vec::new());
+            let rows = [Row::from_node(&serde_json::from_value(node).unwrap())];
+
+            let mut out = Vec::new();
             ChangePrinter::default().show(&rows, &mut out).unwrap();
-            assert_eq!(
-                (rows[0].restore_progress.is_some(), &*String::from_utf8(out).unwrap()),
-                (counts, expected)
-            );
+
+            assert_eq!(rows[0].restore_progress.is_some(), has_progress, "{case}");
+            assert_eq!(String::from_utf8(out).unwrap(), expected, "{case}");
         }
     }
 }

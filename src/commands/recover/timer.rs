@@ -61,35 +61,39 @@ mod tests {
 
     use super::*;
 
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    /// Returns a validator's `status.restore` at the given minute.
+    type Restore = fn(u32) -> Value;
+
+    /// Returns the minute in which the timer expires.
+    fn expiry_minute(timeout: Option<Duration>, restore: Restore) -> Option<u32> {
+        let start = Instant::now();
+        let mut timer = RecoveryTimer::new(timeout, start);
+        (0..100).find(|&minute| {
+            let mut row = Row::default();
+            row.restore_progress = serde_json::from_value(restore(minute)).unwrap();
+            timer.record_progress(&[Row::default(), row], start + minute * MINUTE);
+            timer.has_expired(start + minute * MINUTE)
+        })
+    }
+
     #[test]
-    fn only_the_default_timeout_counts_from_the_last_progress() {
-        type ByMinute = fn(u32) -> Value;
-        let minute = Duration::from_secs(60);
-        let cases: [(ByMinute, u32); 6] = [
-            (|_| Value::Null, 15),
-            (|now| json!({ "fetchedBytes": now.min(40) }), 55),
-            (|now| json!({ "replayedLedger": now.min(40) }), 55),
-            (
-                |now| json!({ if now < 10 { "fetchedBytes" } else { "replayedLedger" }: 1 }),
-                25,
-            ),
-            // A new container counts from 0.
-            (|now| json!({ "fetchedBytes": now.min(50) % 30 }), 65),
-            // A stellar-core fails at the same ledger again and again.
-            (|now| json!((now % 2 == 0).then(|| json!({ "replayedLedger": 9 }))), 15),
+    fn restore_progress_extends_only_the_default_timeout() {
+        #[rustfmt::skip]
+        let cases: [(&str, Restore, u32); 6] = [
+            ("no restore", |_| Value::Null, 15),
+            ("fetches for 40 minutes", |minute| json!({ "fetchedBytes": minute.min(40) }), 55),
+            ("replays for 40 minutes", |minute| json!({ "replayedLedger": minute.min(40) }), 55),
+            ("starts to replay", |minute| json!({ if minute < 10 { "fetchedBytes" } else { "replayedLedger" }: 1 }),
+                25),
+            ("new container counts from 0", |minute| json!({ "fetchedBytes": minute.min(50) % 30 }), 65),
+            ("keeps failing at one ledger", |minute| json!((minute % 2 == 0).then(|| json!({ "replayedLedger": 9 }))),
+                15),
         ];
-        for (restore, by_default) in cases {
-            for (timeout, expected) in [(None, by_default), (Some(5 * minute), 5)] {
-                let begin = Instant::now();
-                let mut timer = RecoveryTimer::new(timeout, begin);
-                let end = (0..100).find(|&now| {
-                    let mut row = Row::default();
-                    row.restore_progress = serde_json::from_value(restore(now)).unwrap();
-                    timer.record_progress(&[Row::default(), row], begin + now * minute);
-                    timer.has_expired(begin + now * minute)
-                });
-                assert_eq!(end, Some(expected));
-            }
+        for (case, restore, default_expiry) in cases {
+            assert_eq!(expiry_minute(None, restore), Some(default_expiry), "{case}");
+            assert_eq!(expiry_minute(Some(5 * MINUTE), restore), Some(5), "{case}");
         }
     }
 }

@@ -391,8 +391,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unreadable_node_protects_databases_but_not_volumes() {
+    fn unreadable_node_blocks_reset_of_a_database_but_not_of_a_pvc() {
         let ledger = json!({ "number": 7, "hash": "0" });
+
+        // The unreadable node might be a Horizon that uses the same database.
         for (node_type, is_refused) in [("Horizon", true), ("SorobanRpc", false)] {
             let nodes = json!([
                 {
@@ -407,7 +409,7 @@ mod tests {
             ]);
 
             match find_targets(serde_json::from_value(nodes).unwrap(), None) {
-                Err(ResetError::UnreadableNode(name)) => assert!(is_refused && name == "unreadable"),
+                Err(ResetError::UnreadableNode(name)) => assert!(is_refused && name == "unreadable", "{node_type}"),
                 other => assert!(!is_refused && other.unwrap().len() == 1, "{node_type}"),
             }
         }

@@ -186,39 +186,54 @@ pub(super) fn psql_pod(deployment: &Value, name: &str, image: &str) -> Value {
 mod tests {
     use super::*;
 
-    fn node(name: &str, secret: Option<&str>, needs_reset: bool, reset_for: &str) -> CompleteNode {
-        let hold = json!({ "plan": "new", "ledger": { "number": 7, "hash": "0" }, "needsReset": needs_reset });
-        let node = json!({
-            "metadata": { "name": name, "annotations": { labels::RESET: reset_for } },
+    /// Returns a node that the recovery plan `new` has stopped for a reset.
+    /// The node is a Horizon if it has a `database_secret`, and otherwise an RPC node.
+    fn stopped_node(name: &str, database_secret: Option<&str>) -> Value {
+        let hold = json!({ "plan": "new", "ledger": { "number": 7, "hash": "0" }, "needsReset": true });
+        json!({
+            "metadata": { "name": name, "annotations": { labels::RESET: "" } },
             "spec": {
-                "nodeType": secret.map_or("SorobanRpc", |_| "Horizon"), "network": "A b", "version": "27",
-                "horizonConfig": secret.map(|secret| json!({ "databaseSecretRef": secret })),
+                "nodeType": database_secret.map_or("SorobanRpc", |_| "Horizon"), "network": "A b", "version": "27",
+                "horizonConfig": database_secret.map(|secret| json!({ "databaseSecretRef": secret })),
             },
             "status": { "recovery": { "hold": hold } },
-        });
-        serde_json::from_value(node).unwrap()
+        })
+    }
+
+    fn already_reset_for(plan: &str, mut node: Value) -> Value {
+        node["metadata"]["annotations"][labels::RESET] = json!(plan);
+        node
+    }
+
+    /// Returns the data that `reset` finds among the nodes of these `networks`, or of all networks.
+    fn find_data(nodes: &[Value], networks: Option<&[Network]>) -> Vec<Data> {
+        let nodes: Vec<CompleteNode> = serde_json::from_value(json!(nodes)).unwrap();
+        find(&nodes, networks).into_iter().map(|target| target.data).collect()
     }
 
     #[test]
-    fn the_recovery_of_one_network_offers_no_data_of_another() {
-        let nodes = [node("rpc", None, true, "")];
-        let count = |network| find(&nodes, Some(&[Network::parse(network)])).len();
-        assert_eq!(["A b", "C d"].map(count), [1, 0]);
+    fn find_skips_nodes_of_other_networks() {
+        let nodes = [stopped_node("rpc", None)];
+
+        assert_eq!(find_data(&nodes, Some(&[Network::parse("A b")])).len(), 1);
+        assert_eq!(find_data(&nodes, Some(&[Network::parse("C d")])), []);
     }
 
     #[test]
-    fn data_is_deleted_once_for_a_plan_and_never_under_another_horizon() {
-        let found = find(
-            &[
-                node("rpc", None, true, "old"),
-                node("done", None, true, "new"),
-                node("level", None, false, ""),
-                node("horizon", Some("a"), true, ""),
-                node("reader", Some("b"), true, ""),
-                node("writer", Some("b"), true, "new"),
-            ],
-            None,
-        );
+    fn each_pvc_or_shared_database_is_reset_only_once_per_plan() {
+        let mut unaffected = stopped_node("unaffected", None);
+        unaffected["status"]["recovery"]["hold"]["needsReset"] = json!(false);
+        let nodes = [
+            already_reset_for("old", stopped_node("rpc", None)),
+            already_reset_for("new", stopped_node("done", None)),
+            unaffected,
+            stopped_node("horizon", Some("a")),
+            stopped_node("reader", Some("b")),
+            already_reset_for("new", stopped_node("writer", Some("b"))),
+        ];
+
+        let data = find_data(&nodes, None);
+
         let expected = [
             Data::Pvc("rpc-data".into()),
             Data::Database {
@@ -227,31 +242,33 @@ mod tests {
             },
             Data::AlreadyClean("writer".into()),
         ];
-        assert_eq!(
-            found.into_iter().map(|target| target.data).collect::<Vec<_>>(),
-            expected
-        );
+        assert_eq!(data, expected);
     }
 
     #[test]
-    fn a_horizon_that_came_after_the_plan_releases_no_other() {
-        let mut added = node("added", Some("a"), false, "");
-        added.added.status.recovery = None;
-        let found = find(&[node("horizon", Some("a"), true, ""), added], None);
-        assert_eq!(found[0].data, Data::InUse("added".into()));
+    fn database_is_in_use_when_a_horizon_was_added_after_the_plan() {
+        let mut added = stopped_node("added", Some("a"));
+        added["status"] = json!({});
+
+        let data = find_data(&[stopped_node("horizon", Some("a")), added], None);
+
+        assert_eq!(data[0], Data::InUse("added".into()));
     }
 
     #[test]
-    fn a_deployment_that_lags_has_another_database_than_the_listed_one() {
-        let listed = find(&[node("horizon", Some("new"), true, "")], None)
-            .pop()
-            .map(|target| target.data);
-        let usual = labels::DATABASE_URL_KEY;
-        for (name, key, is_same) in [("new", usual, true), ("old", usual, false), ("new", "other", false)] {
+    fn deployed_database_matches_the_spec_only_with_same_secret_and_key() {
+        let in_spec = find_data(&[stopped_node("horizon", Some("new"))], None).pop();
+
+        for (case, name, key, is_same) in [
+            ("up to date", "new", labels::DATABASE_URL_KEY, true),
+            ("another Secret", "old", labels::DATABASE_URL_KEY, false),
+            ("another key", "new", "other", false),
+        ] {
             let env =
                 json!([{ "name": "DATABASE_URL", "valueFrom": { "secretKeyRef": { "name": name, "key": key } } }]);
             let deployment = json!({ "spec": { "template": { "spec": { "containers": [{ "env": env }] } } } });
-            assert_eq!(deployed_database(&deployment) == listed, is_same, "{name} {key}");
+
+            assert_eq!(deployed_database(&deployment) == in_spec, is_same, "{case}");
         }
     }
 }

@@ -91,11 +91,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_status_success_is_no_failure() {
+    fn failure_reason_is_none_only_for_status_success() {
         let status = |text: &str| serde_json::from_str::<Status>(text).ok();
-        assert_eq!(failure_reason(status(r#"{"status":"Success"}"#)), None);
         let exited = status(r#"{"status":"Failure","message":"exit code 7"}"#);
+
+        assert_eq!(failure_reason(status(r#"{"status":"Success"}"#)), None);
         assert_eq!(failure_reason(exited).as_deref(), Some("exit code 7"));
-        assert!(failure_reason(status(r#"{"status":"Failure"}"#)).is_some() && failure_reason(None).is_some());
+        assert!(failure_reason(status(r#"{"status":"Failure"}"#)).is_some());
+        assert!(failure_reason(None).is_some());
     }
 }

@@ -374,30 +374,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_refusal_of_the_account_names_its_rights() {
+    fn error_mentions_account_permissions_only_for_403() {
         let refused = |code| ApiError::Refused(kube::core::Status::failure("no", "No").with_code(code).boxed());
-        for (error, names_rights) in [(refused(403), true), (refused(500), false), (ApiError::Deadline, false)] {
+
+        for (case, error, mentions_account) in [
+            ("forbidden", refused(403), true),
+            ("server error", refused(500), false),
+            ("timeout", ApiError::Deadline, false),
+        ] {
             let message = LimitsError::from(error).to_string();
-            assert_eq!(message.contains("your account"), names_rights, "{message}");
+
+            assert_eq!(message.contains("your account"), mentions_account, "{case}: {message}");
         }
     }
 
     #[test]
-    fn the_key_is_removed_and_the_owners_votes_stay() {
-        for (read, left) in [
-            (json!(null), json!(null)),
-            (json!({}), json!({})),
-            (json!({ "sorobanSettingsKey": "earlier" }), json!(null)),
-            (json!({ "baseFee": 200 }), json!({ "baseFee": 200 })),
-            (
-                json!({ "baseFee": 200, "sorobanSettingsKey": "earlier" }),
-                json!({ "baseFee": 200 }),
-            ),
-        ] {
-            let mut stored = read.clone();
-            json_patch::merge(&mut stored, &json!({ "sorobanSettingsKey": "key" }));
-            json_patch::merge(&mut stored, &key_removal_patch(serde_json::from_value(read).unwrap()));
-            assert_eq!(stored, left);
+    fn key_removal_patch_keeps_the_other_upgrade_settings() {
+        #[rustfmt::skip]
+        let cases = [
+            ("no upgrades", json!(null), json!(null)),
+            ("empty upgrades", json!({}), json!({})),
+            ("only an earlier key", json!({ "sorobanSettingsKey": "earlier" }), json!(null)),
+            ("another setting", json!({ "baseFee": 200 }), json!({ "baseFee": 200 })),
+            ("both", json!({ "baseFee": 200, "sorobanSettingsKey": "earlier" }), json!({ "baseFee": 200 })),
+        ];
+        for (case, original, expected) in cases {
+            let mut upgrades = original.clone();
+            json_patch::merge(&mut upgrades, &json!({ "sorobanSettingsKey": "key" }));
+
+            json_patch::merge(
+                &mut upgrades,
+                &key_removal_patch(serde_json::from_value(original).unwrap()),
+            );
+
+            assert_eq!(upgrades, expected, "{case}");
         }
     }
 }

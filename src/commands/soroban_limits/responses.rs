@@ -109,43 +109,44 @@ mod tests {
     use crate::util::recorded::recorded;
 
     #[test]
-    fn recorded_answers_to_transactions() {
-        let cases: Vec<Value> = serde_json::from_str(&recorded("core-tx-answers.json")).unwrap();
-        let read: Vec<SubmitStatus> = cases
-            .iter()
-            .map(|case| SubmitStatus::parse(case["body"].as_str().unwrap()))
-            .collect();
+    fn submit_status_is_parsed_from_recorded_responses() {
         use SubmitStatus::{Accepted, Refused, TryAgainLater, WrongSequence};
+        let responses: Vec<Value> = serde_json::from_str(&recorded("core-tx-answers.json")).unwrap();
+
+        let bodies = responses.iter().map(|response| response["body"].as_str().unwrap());
+        let statuses: Vec<SubmitStatus> = bodies.map(SubmitStatus::parse).collect();
+
         assert_eq!(
-            read,
+            statuses,
             [WrongSequence, Refused, Refused, Accepted, Accepted, TryAgainLater]
         );
     }
 
     #[test]
-    fn recorded_protocol() {
+    fn protocol_is_parsed_from_recorded_info_response() {
         assert_eq!(protocol(&recorded("core-info-protocol27.json")), Some(27));
     }
 
     #[test]
-    fn a_proposal_is_the_last_nine_lines() {
+    fn proposal_is_parsed_from_the_last_nine_lines_of_output() {
+        // stellar-core prints four transactions, each followed by its hash, and then the upgrade key.
         let key = STANDARD.encode([7; 64]);
+
         let proposal = Proposal::parse(&format!("a log line\na\n1\nb\n2\nc\n3\nd\n4\n{key}\n")).unwrap();
-        assert_eq!(
-            (&*proposal.first, proposal.rest.concat(), proposal.key),
-            ("a", "bcd".to_owned(), key)
-        );
+
+        assert_eq!(proposal.first, "a");
+        assert_eq!(proposal.rest.concat(), "bcd");
+        assert_eq!(proposal.key, key);
         assert_eq!(Proposal::parse(&"Usage\n".repeat(9)), None);
     }
 
     #[test]
-    fn sequence_numbers() {
+    fn sequence_number_is_parsed_from_horizon_or_rpc_response() {
+        let account_xdr = STANDARD.encode([&[0; 48][..], &9_i64.to_be_bytes(), &[0; 24]].concat());
+        let from_rpc = json!({ "result": { "entries": [{ "xdr": account_xdr }] } }).to_string();
+
         assert_eq!(sequence(r#"{"sequence":"12884901890"}"#), Some(12_884_901_890));
-        let entry = STANDARD.encode([&[0; 48][..], &9_i64.to_be_bytes(), &[0; 24]].concat());
-        assert_eq!(
-            sequence(&json!({ "result": { "entries": [{ "xdr": entry }] } }).to_string()),
-            Some(9)
-        );
+        assert_eq!(sequence(&from_rpc), Some(9));
         assert_eq!(sequence(r#"{"result":{"entries":[]}}"#), None);
     }
 }

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
     use crate::util::recorded::recorded;
 
-    /// The upgrade with which stellar-core came from the recorded settings `initial` to `raised`, and its key.
+    /// The upgrade that took a real stellar-core from the recorded settings `initial` to `raised`, and its key.
     const RECORDED_UPGRADE: &str = "\
         AAAADQAAAAAAAgAAAAAAAQAAAAAdzWUAAAAAAAX14QAAAAAAAAAAGQKAAAAAAAACAAAB9AA1Z+AAAAD6AAIwAAAAAGQAAw1AAAAAMgACBAAAAAAA\
         AAAYagAAAAAAACcQAAAAAAAABvoAAAAAstBeAP///////72YAAAAAAAAJxAAABOIAAAAAwAAAAAAAD9rAAAABAAAQAAAAAAAAAAnEAAAAAUAAggA\
@@ -166,33 +166,41 @@ mod tests {
     }
 
     #[test]
-    fn each_entry_has_the_bytes_that_stellar_core_took() {
-        let unshown = [
+    fn encoded_entries_match_the_upgrade_that_stellar_core_accepted() {
+        // stellar-core's response omits these two settings.
+        let omitted = [
             ("soroban_state_target_size_bytes", 3_000_000_000),
             ("fee_write1_kb", 3_500),
         ];
         let target = Target {
-            values: unshown.into(),
+            values: omitted.into(),
             ..Target::default()
         };
         let raised = Settings::parse(&response("raised").to_string(), &target).unwrap();
-        let taken = STANDARD.decode(RECORDED_UPGRADE).unwrap();
-        assert_eq!(raised.upgrade(), None);
-        // The recorded upgrade also has the entries 3, 14 and 16, which hold no limit.
-        let ours: Vec<&Entry> = raised.0.iter().collect();
+
+        let entries: Vec<&Entry> = raised.0.iter().collect();
+        let encoded = encode_upgrade_set(&entries);
+
+        // The gaps are the recorded entries 3, 14 and 16, which contain no limit.
+        let accepted = STANDARD.decode(RECORDED_UPGRADE).unwrap();
+        let entry_count = 10_u32.to_be_bytes();
         let expected = [
-            &[0_u8, 0, 0, 10][..],
-            &taken[4..132],
-            &taken[144..256],
-            &taken[264..280],
-        ]
-        .concat();
-        assert_eq!(encode_upgrade_set(&ours), expected);
+            &entry_count[..],
+            &accepted[4..132],
+            &accepted[144..256],
+            &accepted[264..280],
+        ];
+        assert_eq!(encoded, expected.concat());
+        assert_eq!(raised.upgrade(), None);
+    }
+
+    #[test]
+    fn new_network_has_22_limits_below_testnet() {
         assert_eq!(settings("initial").low_limits().count(), 22);
     }
 
     #[test]
-    fn a_throwaway_network_has_seven_low_limits() {
+    fn upgrade_of_throwaway_network_raises_only_its_seven_low_limits() {
         let throwaway = settings("high-limit-override");
         assert_eq!(
             throwaway.low_limits().map(ToString::to_string).collect::<Vec<_>>(),
@@ -206,39 +214,45 @@ mod tests {
                 "tx.max_footprint_size from 300 to 400",
             ]
         );
+
         let upgrade = STANDARD.decode(throwaway.upgrade().unwrap()).unwrap();
         let words = upgrade
             .chunks(4)
             .map(|word| u32::from_be_bytes(word.try_into().unwrap()));
         let words: Vec<u32> = words.collect();
-        // Six entries. The fee for events, and the longest TTL, which is above testnet's, stay.
-        assert_eq!(words[..3], [6, 0, 131_072]);
-        assert_eq!(words[11..19], [4, 16_384, 0, 200, 10, 6_307_200, 720, 120_960]);
+        // The XDR starts with the number of entries. Each entry is its ID, followed by its fields.
+        assert_eq!(words[0], 6);
+        assert_eq!(words[1..3], [0, 131_072]);
+        // Entry 4 keeps its fee of 200. Entry 10 keeps its max TTL of 6,307,200, which is above testnet's.
+        assert_eq!(words[11..15], [4, 16_384, 0, 200]);
+        assert_eq!(words[15..19], [10, 6_307_200, 720, 120_960]);
     }
 
     #[test]
-    fn its_own_key_is_known_before_and_after_the_vote() {
+    fn upgrade_key_of_this_command_is_recognised_before_and_after_the_vote() {
         for name in ["initial", "high-limit-override"] {
-            let (before, mut voted) = (settings(name), response(name));
+            let before = settings(name);
+            let mut upgraded = response(name);
             for limit in before.low_limits() {
-                *voted.pointer_mut(limit.pointer).unwrap() = limit.desired.into();
+                *upgraded.pointer_mut(limit.pointer).unwrap() = limit.desired.into();
             }
-            let after = Settings::parse(&voted.to_string(), &Target::testnet()).unwrap();
-            assert_eq!(after.upgrade(), None);
+            let after = Settings::parse(&upgraded.to_string(), &Target::testnet()).unwrap();
+            assert_eq!(after.upgrade(), None, "{name}");
+
+            // A key is a contract ID, followed by the hash of the upgrade.
             let hash = digest::sha256(&STANDARD.decode(before.upgrade().unwrap()).unwrap());
-            let own = STANDARD.encode([[7; 32], hash].concat());
+            let key = STANDARD.encode([[7; 32], hash].concat());
             for settings in [before, after] {
-                assert!(settings.is_key_from_this_command(&own) && settings.is_key_from_this_command(RECORDED_KEY));
-                assert!(
-                    !settings.is_key_from_this_command(&STANDARD.encode([7; 64]))
-                        && !settings.is_key_from_this_command("")
-                );
+                assert!(settings.is_key_from_this_command(&key), "{name}");
+                assert!(settings.is_key_from_this_command(RECORDED_KEY), "{name}");
+                assert!(!settings.is_key_from_this_command(&STANDARD.encode([7; 64])), "{name}");
+                assert!(!settings.is_key_from_this_command(""), "{name}");
             }
         }
     }
 
     #[test]
-    fn an_answer_without_all_settings_is_none() {
+    fn parse_rejects_response_that_lacks_a_setting() {
         for response in [
             "",
             "Soroban is not active in current ledger version",

@@ -154,34 +154,43 @@ mod tests {
     ]}"#;
 
     #[test]
-    fn a_file_gives_its_limits_however_it_was_saved() {
-        let of_windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
-        let wide: Vec<u8> = of_windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for file in [FILE.as_bytes(), of_windows.as_bytes(), &wide] {
-            let target = Target::read(file).unwrap();
-            assert_eq!(target.values.into_values().collect::<Vec<_>>(), [7, 9, 8]);
-            assert_eq!(target.skipped, ["scp_timing"]);
+    fn limits_file_is_read_as_utf8_or_utf16() {
+        let windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
+        let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+        for (case, file) in [
+            ("UTF-8", FILE.as_bytes()),
+            ("BOM and CRLF", windows.as_bytes()),
+            ("UTF-16", utf16.as_slice()),
+        ] {
+            let target = Target::read(file).expect(case);
+
+            assert_eq!(target.values.into_values().collect::<Vec<_>>(), [7, 9, 8], "{case}");
+            assert_eq!(target.skipped, ["scp_timing"], "{case}");
         }
     }
 
     #[test]
-    fn a_bad_file_is_refused_with_its_fault() {
-        for (old, new, words) in [
-            ("7}", "7", "line 3 is invalid"),
-            (
-                "7",
-                "-7",
-                "contract_max_size_bytes needs a whole number from 0 to 4294967295",
-            ),
-            ("7", "4294967296", "needs a whole number"),
-            ("tx_max_size", "tx_size", "tx_max_size_bytes needs"),
-            ("8", "10", "ledger_max_txs_size_bytes is too low for tx_max_size_bytes"),
-            (r#"scp_timing": {}"#, r#"contract_max_size_bytes": 1"#, "twice"),
-            ("contract_", "", "no entry with a limit"),
-        ] {
-            let error = Target::read(FILE.replace(old, new).as_bytes()).unwrap_err();
-            assert!(error.to_string().contains(words), "{new}: {error}");
+    fn invalid_limits_file_is_refused_with_the_reason() {
+        #[rustfmt::skip]
+        let cases = [
+            ("syntax error", "7}", "7", "line 3 is invalid"),
+            ("negative limit", "7", "-7", "contract_max_size_bytes needs a whole number from 0 to 4294967295"),
+            ("limit above u32", "7", "4294967296", "needs a whole number"),
+            ("missing field", "tx_max_size", "tx_size", "tx_max_size_bytes needs"),
+            ("transaction larger than ledger", "8", "10", "ledger_max_txs_size_bytes is too low for tx_max_size_bytes"),
+            ("duplicate entry", r#"scp_timing": {}"#, r#"contract_max_size_bytes": 1"#, "twice"),
+            ("no known entry", "contract_", "", "no entry with a limit"),
+        ];
+        for (case, from, to, message) in cases {
+            let error = Target::read(FILE.replace(from, to).as_bytes()).expect_err(case);
+
+            assert!(error.to_string().contains(message), "{case}: {error}");
         }
+    }
+
+    #[test]
+    fn endless_limits_file_is_refused() {
         assert!(matches!(Target::read(io::repeat(b' ')), Err(FileError::TooLarge)));
     }
 }

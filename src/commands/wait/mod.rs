@@ -190,18 +190,14 @@ mod tests {
     use crate::kubernetes::mock::failing_api_server;
 
     #[tokio::test]
-    async fn it_says_when_it_may_not_list_stateful_sets() {
+    async fn forbidden_stateful_set_list_prints_a_note_instead_of_failing() {
         let mut out = Vec::new();
-        assert!(
-            joined_peer_lists(&failing_api_server(403), "stellar", &mut out)
-                .await
-                .unwrap()
-                .is_empty()
-        );
-        assert!(
-            String::from_utf8(out)
-                .unwrap()
-                .contains("is not allowed to list statefulsets in namespace stellar")
-        );
+
+        let lists = joined_peer_lists(&failing_api_server(403), "stellar", &mut out).await;
+
+        assert!(lists.unwrap().is_empty());
+        let output = String::from_utf8(out).unwrap();
+        let note = "is not allowed to list statefulsets in namespace stellar";
+        assert!(output.contains(note), "{output}");
     }
 }

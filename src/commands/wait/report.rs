@@ -120,23 +120,26 @@ mod tests {
     use super::*;
     use crate::commands::network::Role;
 
-    /// The validators and RPC, each with what it waits for. A fault ends with `!`.
+    /// Returns the stages of the validators and of RPC, each blocked with its message.
+    /// An empty message means that the stage is done, and a final `!` marks a fault.
     fn stages(messages: [&str; 2]) -> Vec<Stage> {
-        let stage = |(goal, why): (Goal, &str)| {
-            let (is_fault, why) = (why.ends_with('!'), why.to_owned());
-            let waits = (!why.is_empty()).then_some(Blocker {
+        let stage = |(goal, message): (Goal, &str)| {
+            let blocker = (!message.is_empty()).then(|| Blocker {
                 logs_command: None,
-                message: why,
-                is_fault,
+                message: message.to_owned(),
+                is_fault: message.ends_with('!'),
             });
-            Stage { goal, blocker: waits }
+            Stage { goal, blocker }
         };
         let goals = [Goal::Consensus, Goal::Serves(Role::Rpc)];
         goals.into_iter().zip(messages).map(stage).collect()
     }
 
+    const REGULAR_POLL: bool = false;
+    const LAST_POLL: bool = true;
+
     #[test]
-    fn a_stage_is_shown_when_it_is_done_or_takes_long() {
+    fn stage_is_printed_when_it_is_done_or_takes_long() {
         let mut report = Report::default();
         for (second, messages, expected) in [
             (0, ["a", "x"], ""),
@@ -148,40 +151,39 @@ mod tests {
             (41, ["", "x"], "  41 s  the validators vote\n"),
             (42, ["", ""], "  42 s  RPC serves\n  42 s  the network is usable\n"),
         ] {
-            let output = report.update(&stages(messages), Duration::from_secs(second), false);
+            let output = report.update(&stages(messages), Duration::from_secs(second), REGULAR_POLL);
             assert_eq!(output, expected, "at {second} s");
         }
     }
 
     #[test]
-    fn the_last_look_says_why_at_once() {
-        let output = Report::default().update(&stages(["a", "x!"]), Duration::ZERO, true);
+    fn last_poll_prints_every_blocker_without_delay() {
+        let output = Report::default().update(&stages(["a", "x!"]), Duration::ZERO, LAST_POLL);
+
         let expected = "   0 s  waiting for the validators: a\n   0 s  waiting for RPC: x!\n";
         assert_eq!(output, expected);
     }
 
     #[test]
-    fn only_a_wait_that_lasts_names_a_log() {
-        let wait = Blocker {
+    fn logs_command_is_printed_only_after_a_long_wait_or_on_the_last_poll() {
+        let blocker = Blocker {
             message: "it starts".to_owned(),
             is_fault: false,
             logs_command: Some("kubectl logs".to_owned()),
         };
         let stages = [Stage {
             goal: Goal::Consensus,
-            blocker: Some(wait),
+            blocker: Some(blocker),
         }];
+
         let mut report = Report::default();
-        let named = (0..400).filter(|now| {
-            report
-                .update(&stages, Duration::from_secs(*now), false)
-                .contains("logs")
+        let printed_at = (0..400).filter(|second| {
+            let output = report.update(&stages, Duration::from_secs(*second), REGULAR_POLL);
+            output.contains("logs")
         });
-        assert_eq!(named.collect::<Vec<_>>(), [130]);
-        assert!(
-            Report::default()
-                .update(&stages, Duration::ZERO, true)
-                .contains("kubectl logs")
-        );
+        assert_eq!(printed_at.collect::<Vec<_>>(), [130]);
+
+        let output = Report::default().update(&stages, Duration::ZERO, LAST_POLL);
+        assert!(output.contains("kubectl logs"), "{output}");
     }
 }

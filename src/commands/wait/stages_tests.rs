@@ -1,4 +1,4 @@
-//! The stages of a usable network, after one change each.
+//! Tests the stages that `wait` goes through until a network is usable. Each case changes a usable network.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,11 @@ use crate::labels;
 const RPC: Goal = Goal::Serves(Role::Rpc);
 const FRIENDBOT: Goal = Goal::Serves(Role::Friendbot);
 
-/// A status with these conditions, each as `Type=Status/Reason`. Its message is `about Type`.
+// The values of `Blocker::is_fault`.
+const FAULT: bool = true;
+const NORMAL_WAIT: bool = false;
+
+/// A status with these conditions, each as `Type=Status/Reason`. Each message is `about Type`.
 fn status(conditions: &str) -> Value {
     let conditions = conditions.split(' ').map(|text| {
         let parts: Vec<&str> = text.split(['=', '/']).chain([""]).collect();
@@ -19,8 +23,8 @@ fn status(conditions: &str) -> Value {
     json!({ "status": { "conditions": conditions.collect::<Vec<_>>() } })
 }
 
-/// The objects of a usable network under the `namePrefix` `dev-`, beside one that nobody has seen.
-fn usable() -> Value {
+/// Returns the objects of the usable network `dev` by name. The unready `b-rpc` belongs to another network.
+fn usable_network() -> Value {
     let node = |r#type: &str, conditions: &str| {
         let mut node = json!({
             "apiVersion": labels::API_VERSION, "kind": labels::KIND, "metadata": { "generation": 2 },
@@ -47,8 +51,9 @@ fn usable() -> Value {
     })
 }
 
-fn namespace(change: &Value) -> Namespace {
-    let mut objects = usable();
+/// Returns the [`usable_network`] after the JSON merge patch `change`.
+fn namespace_with(change: &Value) -> Namespace {
+    let mut objects = usable_network();
     json_patch::merge(&mut objects, change);
     let mut namespace = Namespace {
         name: "team-a".to_owned(),
@@ -69,90 +74,109 @@ fn namespace(change: &Value) -> Namespace {
     namespace
 }
 
-fn both(change: &Value) -> Value {
+fn both_validators(change: &Value) -> Value {
     json!({ "dev-validator-1": change, "dev-validator-2": change })
 }
 
 #[test]
-fn a_network_has_the_stages_of_its_parts() {
-    let goals = |change: &Value| -> Vec<Goal> {
-        let stages = stages::for_network(&namespace(change), &SelectedNetwork::named("dev"));
-        assert!(stages.iter().all(|stage| stage.blocker.is_none()), "{stages:?}");
-        stages.iter().map(|stage| stage.goal).collect()
-    };
+fn usable_network_has_one_finished_stage_per_component() {
     let all = [Goal::Operator, Goal::Consensus, Goal::Protocol, RPC, FRIENDBOT];
-    assert_eq!(goals(&json!({})), all);
-    assert_eq!(goals(&json!({ "dev-validator-1": status("Voting=False") })), all);
-    assert_eq!(goals(&both(&status("Voting=True Upgraded=False/Armed"))), all);
-    assert_eq!(goals(&json!({ "dev-rpc": null, "dev-friendbot": null })), all[..3]);
-    assert_eq!(goals(&both(&Value::Null)), [Goal::Operator, RPC, FRIENDBOT]);
+    #[rustfmt::skip]
+    let cases = [
+        ("no change", json!({}), &all[..]),
+        ("one validator votes", json!({ "dev-validator-1": status("Voting=False") }), &all),
+        ("later upgrade is pending", both_validators(&status("Voting=True Upgraded=False/Armed")), &all),
+        ("no servers", json!({ "dev-rpc": null, "dev-friendbot": null }), &all[..3]),
+        ("no validators", both_validators(&Value::Null), &[Goal::Operator, RPC, FRIENDBOT]),
+    ];
+    for (case, change, expected) in cases {
+        let stages = stages::for_network(&namespace_with(&change), &SelectedNetwork::named("dev"));
+
+        assert!(stages.iter().all(|stage| stage.blocker.is_none()), "{case}: {stages:?}");
+        let goals: Vec<Goal> = stages.iter().map(|stage| stage.goal).collect();
+        assert_eq!(goals, expected, "{case}");
+    }
 }
 
 #[test]
-fn the_first_stage_that_waits_says_why() {
+fn first_blocked_stage_names_the_most_specific_cause() {
     let unseen = json!({ "status": { "observedGeneration": -1, "conditions": null } });
-    let down = json!({ "status": { "availableReplicas": null } });
-    let image = json!({ "name": "wait", "state": { "waiting": { "reason": "ErrImagePull", "message": "not found" } } });
-    let quota = json!([{ "type": "ReplicaFailure", "status": "True", "message": "exceeded quota" }]);
+    let unavailable = json!({ "status": { "availableReplicas": null } });
+    let pull_failure =
+        json!({ "name": "wait", "state": { "waiting": { "reason": "ErrImagePull", "message": "not found" } } });
+    let quota_exceeded = json!([{ "type": "ReplicaFailure", "status": "True", "message": "exceeded quota" }]);
     let starting = json!({
         "kind": "Pod", "metadata": { "labels": { labels::INSTANCE: "dev-rpc" } },
         "status": { "initContainerStatuses": [{ "name": "health" }], "containerStatuses": [{ "name": "stellar-rpc" }] },
     });
+
     #[rustfmt::skip]
     let cases = [
-        (json!({ "dev-validator-1": unseen, "dev-validator-2": unseen, "dev-rpc": unseen }),
-            Goal::Operator, true, "an operator must watch the namespace team-a"),
-        (json!({ "dev-rpc": { "metadata": { "generation": 3 } } }),
-            Goal::Operator, false, "dev-rpc: no operator has seen the last change"),
-        (json!({ "dev-rpc": { "spec": { "nodeType": 7 } } }),
-            Goal::Operator, true, "dev-rpc: the StellarNode cannot be parsed"),
-        (json!({ "dev-validator-1": null, "dev-validator-2": null, "dev-rpc": null }),
-            Goal::Operator, true, "has no StellarNode"),
-        (both(&status("Ready=False Voting=False")),
-            Goal::Consensus, false, "dev-validator-1: about Ready"),
-        (json!({
-            "dev-validator-1": status("PodBlocked=True/AwaitsQuorumSet"),
-            "dev-validator-2": status("Stalled=True/Degraded Degraded=True"),
-        }), Goal::Consensus, true, "dev-validator-2: about Degraded"),
-        (json!({ "dev-validator-2": status("Voting=True Ledger=False/Forked") }),
-            Goal::Consensus, true, "dev-validator-2: about Ledger"),
-        (json!({
-            "dev-validator-1": status("Ledger=False/Halted"),
-            "dev-validator-2": status("Ledger=False/Halted PodBlocked=True/CrashLoopBackOff"),
-        }), Goal::Consensus, true, "dev-validator-2: about PodBlocked"),
-        (json!({
-            "dev-validator-1": status("RolloutStalled=True/DeadlineExceeded"),
-            "dev-validator-2": status("PodBlocked=True/CrashLoopBackOff StorageHealthy=False/DataCorrupt"),
-        }), Goal::Consensus, true, "dev-validator-2: about StorageHealthy"),
-        (both(&status("Ready=False Voting=False/PodNotReady")),
-            Goal::Consensus, false, "dev-validator-1: about Voting"),
-        (json!({ "dev-rpc": status("Ready=False Ledger=False/CatchingUp") }),
-            RPC, false, "dev-rpc: about Ledger"),
-        (json!({ "dev-rpc": status("Degraded=True/ProgressDeadlineExceeded PodBlocked=True/CrashLoopBackOff") }),
-            RPC, true, "dev-rpc: about PodBlocked"),
-        (both(&status("Ready=False ProtocolSupported=False/ReleaseTooOld")),
-            Goal::Consensus, true, "dev-validator-1: about ProtocolSupported"),
-        (both(&json!({ "status": { "ledger": { "protocolVersion": 0 } } })),
-            Goal::Protocol, false, "dev-validator-1: about Upgraded"),
-        (json!({ "dev-rpc": status("Ready=False Ledger=False/AwaitingCheckpoint") }),
-            RPC, false, "dev-rpc: about Ledger"),
-        (json!({ "dev-rpc": status("Ready=False"), "dev-rpc-1": starting }),
-            RPC, false, "dev-rpc: container stellar-rpc is not ready yet"),
-        (json!({ "dev-rpc": status("Ready=False PodBlocked=True/ImagePullBackOff") }),
-            RPC, true, "dev-rpc: about PodBlocked"),
-        (json!({ "dev-rpc": { "spec": { "suspended": true }, "status": { "readyReplicas": 0 } } }),
-            RPC, true, "dev-rpc: spec.suspended is true"),
-        (json!({ "dev-friendbot": down }),
-            FRIENDBOT, false, "dev-friendbot: no ready pod yet"),
-        (json!({ "dev-friendbot": down, "pod": { "status": { "initContainerStatuses": [image] } } }),
-            FRIENDBOT, true, "dev-friendbot: the image of container wait cannot be pulled: not found"),
-        (json!({ "dev-friendbot": { "status": { "availableReplicas": 0, "conditions": quota } } }),
-            FRIENDBOT, true, "dev-friendbot: exceeded quota"),
+        ("no operator", json!({ "dev-validator-1": unseen, "dev-validator-2": unseen, "dev-rpc": unseen }),
+            Goal::Operator, FAULT, "an operator must watch the namespace team-a"),
+        ("change not seen yet", json!({ "dev-rpc": { "metadata": { "generation": 3 } } }), Goal::Operator, NORMAL_WAIT,
+            "dev-rpc: no operator has seen the last change"),
+        ("unreadable node", json!({ "dev-rpc": { "spec": { "nodeType": 7 } } }), Goal::Operator, FAULT,
+            "dev-rpc: the StellarNode cannot be parsed"),
+        ("no nodes", json!({ "dev-validator-1": null, "dev-validator-2": null, "dev-rpc": null }), Goal::Operator,
+            FAULT, "has no StellarNode"),
+        ("validators starting", both_validators(&status("Ready=False Voting=False")), Goal::Consensus, NORMAL_WAIT,
+            "dev-validator-1: about Ready"),
+        ("degraded validator",
+            json!({
+                "dev-validator-1": status("PodBlocked=True/AwaitsQuorumSet"),
+                "dev-validator-2": status("Stalled=True/Degraded Degraded=True"),
+            }),
+            Goal::Consensus, FAULT, "dev-validator-2: about Degraded"),
+        ("fork", json!({ "dev-validator-2": status("Voting=True Ledger=False/Forked") }), Goal::Consensus, FAULT,
+            "dev-validator-2: about Ledger"),
+        ("crash during a halt",
+            json!({
+                "dev-validator-1": status("Ledger=False/Halted"),
+                "dev-validator-2": status("Ledger=False/Halted PodBlocked=True/CrashLoopBackOff"),
+            }),
+            Goal::Consensus, FAULT, "dev-validator-2: about PodBlocked"),
+        ("corrupt data causes a crash",
+            json!({
+                "dev-validator-1": status("RolloutStalled=True/DeadlineExceeded"),
+                "dev-validator-2": status("PodBlocked=True/CrashLoopBackOff StorageHealthy=False/DataCorrupt"),
+            }),
+            Goal::Consensus, FAULT, "dev-validator-2: about StorageHealthy"),
+        ("pods not ready", both_validators(&status("Ready=False Voting=False/PodNotReady")), Goal::Consensus,
+            NORMAL_WAIT, "dev-validator-1: about Voting"),
+        ("RPC catching up", json!({ "dev-rpc": status("Ready=False Ledger=False/CatchingUp") }), RPC, NORMAL_WAIT,
+            "dev-rpc: about Ledger"),
+        ("RPC crashing",
+            json!({ "dev-rpc": status("Degraded=True/ProgressDeadlineExceeded PodBlocked=True/CrashLoopBackOff") }),
+            RPC, FAULT, "dev-rpc: about PodBlocked"),
+        ("old release", both_validators(&status("Ready=False ProtocolSupported=False/ReleaseTooOld")), Goal::Consensus,
+            FAULT, "dev-validator-1: about ProtocolSupported"),
+        ("protocol 0", both_validators(&json!({ "status": { "ledger": { "protocolVersion": 0 } } })), Goal::Protocol,
+            NORMAL_WAIT, "dev-validator-1: about Upgraded"),
+        ("no checkpoint yet", json!({ "dev-rpc": status("Ready=False Ledger=False/AwaitingCheckpoint") }), RPC,
+            NORMAL_WAIT, "dev-rpc: about Ledger"),
+        ("RPC container starting", json!({ "dev-rpc": status("Ready=False"), "dev-rpc-1": starting }), RPC, NORMAL_WAIT,
+            "dev-rpc: container stellar-rpc is not ready yet"),
+        ("RPC image missing", json!({ "dev-rpc": status("Ready=False PodBlocked=True/ImagePullBackOff") }), RPC, FAULT,
+            "dev-rpc: about PodBlocked"),
+        ("RPC suspended", json!({ "dev-rpc": { "spec": { "suspended": true }, "status": { "readyReplicas": 0 } } }),
+            RPC, FAULT, "dev-rpc: spec.suspended is true"),
+        ("friendbot starting", json!({ "dev-friendbot": unavailable }), FRIENDBOT, NORMAL_WAIT,
+            "dev-friendbot: no ready pod yet"),
+        ("friendbot image missing",
+            json!({ "dev-friendbot": unavailable, "pod": { "status": { "initContainerStatuses": [pull_failure] } } }),
+            FRIENDBOT, FAULT, "dev-friendbot: the image of container wait cannot be pulled: not found"),
+        ("friendbot over quota",
+            json!({ "dev-friendbot": { "status": { "availableReplicas": 0, "conditions": quota_exceeded } } }),
+            FRIENDBOT, FAULT, "dev-friendbot: exceeded quota"),
     ];
-    for (change, goal, is_fault, why) in cases {
-        let mut stages = stages::for_network(&namespace(&change), &SelectedNetwork::named("dev")).into_iter();
-        let (first, wait) = stages.find_map(|stage| Some((stage.goal, stage.blocker?))).expect(why);
-        assert_eq!((first, wait.is_fault), (goal, is_fault), "{wait:?}");
-        assert!(wait.message.contains(why), "{wait:?}");
+    for (case, change, expected_goal, is_fault, message) in cases {
+        let mut stages = stages::for_network(&namespace_with(&change), &SelectedNetwork::named("dev")).into_iter();
+
+        let (goal, blocker) = stages.find_map(|stage| Some((stage.goal, stage.blocker?))).expect(case);
+
+        assert_eq!(goal, expected_goal, "{case}: {blocker:?}");
+        assert_eq!(blocker.is_fault, is_fault, "{case}: {blocker:?}");
+        assert!(blocker.message.contains(message), "{case}: {blocker:?}");
     }
 }

@@ -174,48 +174,70 @@ impl Progress {
 mod tests {
     use super::*;
 
-    /// The second at which it ends with a timeout of 100 s, and how. Each letter is the state of a node.
-    fn end(history: &[(u64, &str)]) -> (u64, String) {
+    /// The severity and the reason of a node.
+    type State = (Severity, &'static str);
+
+    const VOTING: State = (Severity::Healthy, "Voting");
+    const ROLLING: State = (Severity::Waiting, "Rolling");
+    const QUEUED: State = (Severity::Waiting, "WaitsForTurn");
+    const UNSYNCED: State = (Severity::NeedsUser, NOT_IN_SYNC);
+    const NEW_KEY: State = (Severity::NeedsUser, "IdentityChanged");
+
+    /// Polls each second with a timeout of 100 s. Returns the second in which the wait ends, and `done` or the error.
+    ///
+    /// Each entry of `timeline` gives the states of the nodes `0` and `1` from that second on.
+    fn simulate_wait(timeline: &[(u64, [State; 2])]) -> (u64, String) {
         let mut progress = Progress::default();
-        let ends = (0..1000).find_map(|second| {
-            let (_, letters) = history.iter().rfind(|(from, _)| *from <= second).unwrap();
-            let states = letters.char_indices().map(|(index, letter)| {
-                let (severity, reason) = match letter {
-                    'v' => (Severity::Healthy, "Voting"),
-                    'r' => (Severity::Waiting, "Rolling"),
-                    'w' => (Severity::Waiting, "WaitsForTurn"),
-                    'n' => (Severity::NeedsUser, NOT_IN_SYNC),
-                    _ => (Severity::NeedsUser, "IdentityChanged"),
-                };
-                NodeState {
-                    name: index.to_string(),
-                    severity,
-                    reason,
-                    message: reason.to_owned(),
-                }
+        for second in 0..1000 {
+            let (_, states) = timeline.iter().rfind(|(start, _)| *start <= second).unwrap();
+            let nodes = states.iter().enumerate().map(|(index, &(severity, reason))| NodeState {
+                name: index.to_string(),
+                severity,
+                reason,
+                message: reason.to_owned(),
             });
-            let (states, now) = (states.collect::<Vec<_>>(), Duration::from_secs(second));
-            progress.update(&states, now);
-            match progress.is_done(&states, now, Duration::from_secs(100)) {
-                Ok(is_done) => is_done.then(|| (second, "done".to_owned())),
-                Err(error) => Some((second, error.to_string())),
+            let nodes: Vec<_> = nodes.collect();
+            let now = Duration::from_secs(second);
+
+            progress.update(&nodes, now);
+            match progress.is_done(&nodes, now, Duration::from_secs(100)) {
+                Ok(false) => {}
+                Ok(true) => return (second, "done".to_owned()),
+                Err(error) => return (second, error.to_string()),
             }
-        });
-        ends.unwrap()
+        }
+        panic!("the wait never ended: {timeline:?}");
     }
 
     #[test]
-    fn it_waits_while_a_rollout_goes_on_and_fails_when_that_needs_a_person() {
-        for (history, second, words) in [
-            (&[(0, "rw"), (90, "vw"), (180, "vr"), (270, "vv")][..], 270, "done"),
-            (&[(0, "wr")], 100, "--timeout: 1: Rolling"),
-            (&[(0, "vw"), (50, "ww"), (90, "vw")], 100, "--timeout"),
-            (&[(0, "rw"), (20, "iw")], 30, "0: IdentityChanged"),
-            (&[(0, "ni")], 10, "1: IdentityChanged"),
-            (&[(0, "nn"), (3, "rn"), (60, "vv")], 60, "done"),
-        ] {
-            let (at, how) = end(history);
-            assert!(at == second && how.contains(words), "{history:?}: {at} {how}");
+    fn wait_continues_while_rollout_advances_and_fails_when_user_must_act() {
+        let slow_rollout = [
+            (0, [ROLLING, QUEUED]),
+            (90, [VOTING, QUEUED]),
+            (180, [VOTING, ROLLING]),
+            (270, [VOTING, VOTING]),
+        ];
+        let flapping = [(0, [VOTING, QUEUED]), (50, [QUEUED, QUEUED]), (90, [VOTING, QUEUED])];
+        let briefly_unsynced = [
+            (0, [UNSYNCED, UNSYNCED]),
+            (3, [ROLLING, UNSYNCED]),
+            (60, [VOTING, VOTING]),
+        ];
+
+        #[rustfmt::skip]
+        let cases = [
+            ("progress extends the timeout", &slow_rollout[..], 270, "done"),
+            ("no progress", &[(0, [QUEUED, ROLLING])], 100, "--timeout: 1: Rolling"),
+            ("flapping is no progress", &flapping, 100, "--timeout"),
+            ("user must act", &[(0, [ROLLING, QUEUED]), (20, [NEW_KEY, QUEUED])], 30, "0: IdentityChanged"),
+            ("specific cause is named first", &[(0, [UNSYNCED, NEW_KEY])], 10, "1: IdentityChanged"),
+            ("out of sync during a restart", &briefly_unsynced, 60, "done"),
+        ];
+        for (case, timeline, expected_second, expected_outcome) in cases {
+            let (second, outcome) = simulate_wait(timeline);
+
+            assert_eq!(second, expected_second, "{case}: {outcome}");
+            assert!(outcome.contains(expected_outcome), "{case}: {outcome}");
         }
     }
 }
