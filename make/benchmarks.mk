@@ -26,8 +26,8 @@ scale: ## Measure the operator with up to 1,000 validators, or with SCALE_VALIDA
 	@cargo build --workspace
 	@cargo build --workspace --release --bins --test scale
 	@cargo test --workspace --release --test scale -- results::
-	@CLUSTER_AUDIT=1 tests/harness/cluster/with cargo test --workspace --release --test scale -- --nocapture an_eleventh_joins_ten
-	@CLUSTER_AUDIT=1 tests/harness/cluster/with cargo test --workspace --release --test scale -- --nocapture among_unrelated_objects
+	@CLUSTER_AUDIT=1 tests/harness/cluster/with cargo test --workspace --release --test scale -- --nocapture reports_latency_when_eleventh_validator_joins
+	@CLUSTER_AUDIT=1 tests/harness/cluster/with cargo test --workspace --release --test scale -- --nocapture list_calls_stay_bounded_among_many_unrelated_objects
 	@for size in $(SCALE_VALIDATORS); do \
 	  CLUSTER_AUDIT=1 SCALE_VALIDATORS=$$size SCALE_RESULTS=$(CURDIR)/benches/results \
 	    tests/harness/cluster/with cargo test --workspace --release --test scale -- --nocapture figures || exit; done

@@ -16,7 +16,7 @@ local: ## Run the tests that need no cluster
 smoke: ## Run one or two tests of each feature on a control plane
 	@$(CLUSTER) sh -c 'code=0; \
 	  $(E2E) --test-threads $(THREADS) || code=1; \
-	  $(TEST) --test manifests -- --exact accepted::the_one_file || code=1; \
+	  $(TEST) --test manifests -- --exact accepted::api_server_accepts_install_yaml || code=1; \
 	  tests/control-plane/rbac/record target/calls/smoke && exit $$code'
 
 # Also runs two benchmarks once, because a new rule may refuse their input.
@@ -49,7 +49,7 @@ parallel: ## Run the remaining tests that can share a control plane
 serial: ## Run the tests that need a control plane to themselves
 	@$(TOOLS) $(CLUSTER) sh -c 'code=0; \
 	  $(TEST) --test serial -- --test-threads 1 || code=1; \
-	  $(TEST) --test manifests -- --test-threads 4 --skip release:: --skip accepted::the_one_file || code=1; \
+	  $(TEST) --test manifests -- --test-threads 4 --skip release:: --skip accepted::api_server_accepts_install_yaml || code=1; \
 	  tests/control-plane/rbac/record target/calls/serial && exit $$code'
 
 .PHONY: rbac

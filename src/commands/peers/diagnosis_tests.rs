@@ -244,6 +244,17 @@ fn blocked_peer_port_names_the_member_and_the_port() {
 }
 
 #[test]
+fn blocked_peer_port_is_named_even_if_the_kubelets_probe_fails_too() {
+    let mut observed = network_with_voters(&["b"]);
+    report_unreachable_peer(&mut observed, "a", "10.0.0.2:11625");
+    pod_mut(&mut observed.snapshot.validators[0]).ready = false;
+
+    let row = row(&observed);
+
+    assert_eq!(row.status, "PeersUnreachable", "{row:?}");
+}
+
+#[test]
 fn member_that_may_have_been_starting_is_not_reported_as_unreachable() {
     let cases: [(&str, Change); 4] = [
         ("new address", |observed| {

@@ -213,7 +213,7 @@ mod tests {
     use crate::commands::peers::{dry_run, settings::OperatorState};
     use crate::controller::Options;
     use crate::controller::discovery::decide::make_plan;
-    use crate::controller::organisation::tests::Cluster;
+    use crate::controller::organisation::fixtures::Cluster;
 
     /// The command does not poll pods, so it relies on the conditions that the operator stored.
     #[test]

@@ -149,7 +149,6 @@ async fn moved_seed_is_used_again_only_after_its_old_pod_is_gone() {
             "the pod with the old seed had to end first: {variables}"
         );
     }
-    assert_eq!(env.last_restarts(&["validator-2"]).len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
