@@ -27,6 +27,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `compat` | released items that the operator no longer uses, which other modules only re-export |
 //! | [`cli`] | command-line parsing and dispatch |
 //! | [`commands`] | the subcommands that users run |
 //! | `pod` | the subcommands that run in a node's pod |

@@ -35,6 +35,7 @@ fn documented_condition_reasons_match_the_code() {
         ("Stalled", "Ledger"),
         ("Stalled", "Upgraded"),
         ("Stalled", "MachineReachable"),
+        ("Stalled", "PeersReachable"),
         ("Stalled", "CoreResponsive"),
         ("Stalled", "StorageHealthy"),
         ("Stalled", "ProtocolSupported"),
@@ -99,10 +100,11 @@ fn documented_reasons_of_user_managed_nodes_occur_in_the_code() {
     let source = modules
         .map(|module| read(&format!("src/controller/user_managed/{module}.rs")))
         .concat();
+    let problems = enum_variants("src/controller/model/problems.rs", "ProblemReason");
     let documented = documented_names("docs/own-statefulsets.md", "## Status", 0);
 
     assert!(!documented.is_empty());
-    for reason in documented {
+    for reason in documented.difference(&problems) {
         let spellings = [format!("\"{reason}\""), format!("PeersReady::{reason}")];
         assert!(spellings.iter().any(|spelling| source.contains(spelling)), "{reason}");
     }
