@@ -3,7 +3,7 @@
 use serde_json::json;
 use test_kit::wait_for;
 
-use super::closes_ledgers;
+use super::assert_closes_ledgers;
 use crate::fixtures::{create_network, good_change, patch_all, patch_spec, wait_for_rollout};
 use crate::network::{LONG, Network};
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use test_kit::{Cluster, UserManagedNodes, wait_for};
 
-use super::closes_ledgers;
+use super::assert_closes_ledgers;
 use crate::fixtures::{patch_spec, wait_for_rollout};
 use crate::install_overlay;
 use crate::network::{LONG, Network};
