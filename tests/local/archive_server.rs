@@ -424,6 +424,7 @@ fn stalled_downloads_use_little_memory() {
     let _downloads = stalled_downloads(&server, 120);
 
     assert_eq!(server.get(&format!("/{CHECKPOINT}")).status, 200);
+    // The container's memory limit is 64 MiB.
     let resident_kib = server.resident_kib();
     assert!(resident_kib < 64 * 1024, "{resident_kib} KiB");
 }
@@ -432,6 +433,7 @@ fn stalled_downloads_use_little_memory() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: it opens many connections")]
 fn connections_over_the_limit_are_closed_until_others_end() {
     let server = Server::with_archive();
+    // The server allows 32 connections per client, and closes an old one for each new one beyond that.
     let downloads = stalled_downloads(&server, 120);
 
     let mut extra_connections: Vec<_> = (0..20)
@@ -452,7 +454,7 @@ fn connections_over_the_limit_are_closed_until_others_end() {
     server.wait_until_alive();
 }
 
-/// Sends a header value of `bytes` bytes, and never ends the header.
+/// Sends a header value of `bytes` bytes, and never ends the header. The server buffers at most 16 KiB.
 fn send_unfinished_header(port: u16, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();

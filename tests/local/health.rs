@@ -149,6 +149,7 @@ fn voting_probe_passes_only_while_core_is_in_sync_and_has_peers() {
     let update_core = |update: fn(&mut FakeCore)| update(&mut core.lock().unwrap());
 
     let sidecar = Sidecar::start(serve(Arc::clone(&core)));
+    // The ledger rises from 100, so only its first digit is known.
     sidecar.wait_for_probe(503, "catching up, ledger 1");
 
     // Right after a start, stellar-core says `Synced!` although no ledger has closed.
@@ -167,6 +168,7 @@ fn voting_probe_passes_only_while_core_is_in_sync_and_has_peers() {
     });
     sidecar.wait_until_voting();
 
+    // A voting validator may lag by at most four ledgers.
     update_core(|core| core.ledgers_behind = 13);
     sidecar.wait_for_probe(503, "its network is at");
     update_core(|core| core.ledgers_behind = 0);
@@ -192,7 +194,7 @@ fn voting_sidecar() -> Sidecar {
     sidecar
 }
 
-/// Sends a header value of `bytes` bytes, and never ends the header.
+/// Sends a header value of `bytes` bytes, and never ends the header. The sidecar buffers at most 16 KiB.
 fn send_unfinished_header(port: u16, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();

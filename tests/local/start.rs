@@ -19,6 +19,8 @@ use tokio::process::{Child, Command};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_stellar-operator");
 /// The file in which one container leaves pending tasks for the next.
 const HANDOVER: &str = "tmp/.stellar-operator/handover.json";
+/// `EX_CONFIG`, with which a container blocks its pod's start.
+const BLOCKED_EXIT_CODE: i32 = 78;
 
 /// A plain `run` prints its process ID and two loader variables, and exits. Any other command appends its name to the
 /// file `calls`, and waits up to two minutes for SIGTERM or for the file `go`.
@@ -37,7 +39,8 @@ impl Pod {
     async fn with_rendered_config(flags: &[&str], tasks: Value) -> Self {
         let pod = Self(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
         let spec = json!({
-            "nodeType": "Validator", "network": "testnet", "version": "26.0.1", "validatorConfig": { "seedSecretRef": "seed" },
+            "nodeType": "Validator", "network": "testnet", "version": "26.0.1",
+            "validatorConfig": { "seedSecretRef": "seed" },
         });
 
         // A shell writes the script. If this process did, another test's child could inherit the open file, and the
@@ -112,7 +115,9 @@ async fn copied_binary_uses_bundled_libraries_but_core_gets_those_of_its_image()
     copied_binary.args(["--library-path", "own", "own/stellar-operator"]);
     copied_binary.envs([
         ("LD_LIBRARY_PATH", "."),
+        // An empty list of audit libraries.
         ("STELLAR_CORE_LD_AUDIT", ":"),
+        // Invalid for other subcommands; `start` must take no flag from the user's environment.
         ("STELLAR_NODE", "?"),
     ]);
 
@@ -172,6 +177,7 @@ async fn prepare_finishes_creating_the_database_despite_sigterm() {
     let mut child = pod.start(pod.command(PROGRAM), "prepare --node stellar/a --core-version 26");
 
     pod.terminate_after_calls("new-db\n", &child).await;
+    // Let the fake `new-db` finish.
     pod.write("go", "");
     child.wait().await.unwrap();
 
@@ -187,7 +193,7 @@ async fn prepare_exits_with_78_and_names_the_step_when_database_is_foreign() {
 
     let mut child = pod.start(pod.command(PROGRAM), "prepare --node stellar/a --core-version 26");
 
-    assert_eq!(child.wait().await.unwrap().code(), Some(78));
+    assert_eq!(child.wait().await.unwrap().code(), Some(BLOCKED_EXIT_CODE));
     let message = pod.read("dev/termination-log");
     assert!(
         message.starts_with("checking the database: the volume has core.db but lacks"),

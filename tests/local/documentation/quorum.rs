@@ -24,7 +24,7 @@ fn tolerance_of_flat_set(validators: usize) -> Tolerance {
 fn documented_failure_tolerance_matches_the_computed_tolerance() {
     let page = read("docs/quorum.md");
     let table = table_rows(section(&page, "## How many validators you need"));
-    assert!(table.len() > 5, "{table:?}");
+    assert!(table.len() > 5, "rows are missing: {table:?}");
 
     for row in table.iter().skip(1) {
         let [validators, needed, may_fail] = [0, 1, 2].map(|column| row[column].parse::<usize>().expect("a number"));

@@ -21,7 +21,8 @@ fn check(fragment: &str) -> (bool, String) {
         }
     }
     let node = json!({
-        "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "validator-1" }, "spec": spec,
+        "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "validator-1" },
+        "spec": spec,
     });
 
     let directory = tempfile::tempdir().expect("a directory");
@@ -42,7 +43,7 @@ fn check(fragment: &str) -> (bool, String) {
 fn documented_refusals_are_refused_and_their_alternatives_pass() {
     let page = read("docs/import.md");
     let table = table_rows(section(&page, "## StellarNodes in use"));
-    assert!(table.len() > 8, "{table:?}");
+    assert!(table.len() > 8, "rows are missing: {table:?}");
 
     for row in table.into_iter().skip(1) {
         let [refused, explanation, alternative] = row.as_slice() else {
@@ -76,7 +77,7 @@ fn documented_unsupported_fields_are_refused_as_unknown() {
         .into_iter()
         .filter(|word| !word.contains(' '))
         .collect();
-    assert!(fields.len() > 8, "{fields:?}");
+    assert!(fields.len() > 8, "fields are missing: {fields:?}");
 
     for field in fields {
         let (passes, stdout) = check(&format!("{field}: {{}}"));

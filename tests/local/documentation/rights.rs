@@ -46,6 +46,7 @@ fn rbac_table_matches_the_roles_of_the_operator() {
         if !row[0].is_empty() {
             scope.clone_from(&row[0]);
         }
+        // Text after a colon only narrows the resource, for example to one name.
         let resources = code_spans(row[1].split(':').next().expect("a part"));
         for resource in resources {
             documented.extend(

@@ -41,7 +41,7 @@ struct Source {
     name: &'static str,
     inputs: fn() -> BoxedStrategy<Body>,
     check: fn(&Rules, &[u8]) -> Result<Outcome, TestCaseError>,
-    /// The share of this source in tenths.
+    /// This source's share of all inputs, in tenths.
     tenths: usize,
     min_percent: MinPercent,
 }
@@ -115,7 +115,7 @@ impl CapturedNodes {
             serde_json::from_value(review["request"]["object"].clone()).ok()
         };
         let nodes: Vec<StellarNode> = inputs::captured_reviews().into_iter().filter_map(object).collect();
-        assert!(nodes.len() >= 8, "{} StellarNodes", nodes.len());
+        assert!(nodes.len() >= 8, "only {} StellarNodes", nodes.len());
         Self(nodes)
     }
 }
@@ -329,6 +329,7 @@ fn captured_reviews_are_patched_and_denied_as_expected() {
         }
     }
 
+    // These are files in `tests/data/reviews`: `node-*` has a StellarNode, and `set-*` a StatefulSet.
     let expected_patched = [
         "node-create",
         "node-port-http",
@@ -353,5 +354,8 @@ fn captured_reviews_are_patched_and_denied_as_expected() {
             "set-ports-clash"
         ]
     );
-    assert!(allowed_unchanged >= 10, "{allowed_unchanged}");
+    assert!(
+        allowed_unchanged >= 10,
+        "only {allowed_unchanged} reviews pass unchanged"
+    );
 }

@@ -16,7 +16,7 @@ use crate::edits::set_field;
 use crate::inputs::Body;
 use crate::invariants::{Outcome, parse_response, patch_text, to_failure};
 
-/// The labels and annotations, each with values that people write.
+/// The labels and annotations, each with values that people write. In a JSON pointer, `~1` stands for `/`.
 const SETTINGS: [(&str, &[&str]); 11] = [
     ("labels/stellar.org~1join", &["stellar-peers", "other", "false"]),
     ("annotations/stellar.org~1protect", &["true", "false"]),
@@ -42,6 +42,7 @@ fn edit() -> impl Strategy<Value = (String, Value)> {
     let fields = [
         ("/spec/replicas", json!(0)),
         ("/spec/replicas", json!(4)),
+        // One more than the webhook allows.
         ("/spec/replicas", json!(33)),
         (
             "/spec/updateStrategy",
@@ -136,6 +137,7 @@ pub(crate) fn check_invariants(rules: &Rules, body: &[u8]) -> Result<Outcome, Te
     outcome.denied = !validated.allowed;
     outcome.warned = !validated.warnings.is_empty();
 
+    // While the webhook holds a change back, this annotation saves the user's strategy, and `OnDelete` replaces it.
     if old["metadata"]["annotations"]["stellar.org/held"]
         .as_str()
         .is_some_and(|held| held.contains("strategy"))

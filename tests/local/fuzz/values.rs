@@ -11,7 +11,7 @@ const RAW: &str = "\u{1}raw:";
 /// A key with this prefix is written without the prefix, which makes a duplicate key.
 pub(crate) const DUPLICATE_KEY: &str = "\u{1}twice:";
 
-/// Fields that the rules read, below an object.
+/// Fields that the admission rules read, as JSON pointers into an object.
 const FIELDS: [&str; 36] = [
     "/apiVersion",
     "/kind",
@@ -114,6 +114,7 @@ fn container() -> impl Strategy<Value = Value> {
         any::<bool>(),
     )
         .prop_map(|(name, ports, env, is_sidecar)| {
+            // `ofTomorrow` stands for a field of a future Kubernetes, which a patch must keep.
             let mut container = json!({ "name": name, "ofTomorrow": { "kept": [1, 2.50, "ü", null] } });
             if let Some(ports) = ports {
                 container["ports"] = ports

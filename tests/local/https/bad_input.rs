@@ -1,4 +1,7 @@
 //! Bad input gets a status and a message, and the server keeps serving other clients.
+//!
+//! The body steers the fake reviewer: `refuse` gets 400, `panic` panics, and `at once` at the end skips the blocking
+//! thread. Other bodies get their path and length back, such as `mutate 2`.
 
 use std::time::Duration;
 
@@ -74,6 +77,7 @@ async fn chunked_body_of_10_mb_is_refused() {
     let headers = "Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n";
     client.send(&request("POST /mutate", headers, b"")).await.unwrap();
 
+    // 160 chunks of 64 KiB, against a limit of 4 MiB.
     let chunk = [b"10000\r\n".as_slice(), &[b' '; 0x10000], b"\r\n"].concat();
     for _ in 0..160 {
         // The server answers and closes the connection once the limit is exceeded.

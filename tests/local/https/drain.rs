@@ -14,6 +14,7 @@ async fn shutdown_asks_clients_to_reconnect_and_loses_no_request() {
     let mut active_client = server.connect().await;
     let mut blocked_client = server.connect().await;
     assert!(!active_client.post("/mutate", b"{}").await.unwrap().asks_to_close());
+    // The fake reviewer blocks on the body `wait` until `release` is called.
     blocked_client.send(&post("/mutate", b"wait")).await.unwrap();
     server.blocker.wait_for_blocked(1).await;
     assert!(server.readiness.is_ready());
@@ -65,7 +66,8 @@ async fn shutdown_asks_clients_to_reconnect_and_loses_no_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_client_does_not_delay_shutdown() {
-    let mut server = Server::start_without_certificate(Limits::default(), Duration::ZERO);
+    let drain_time = Duration::ZERO;
+    let mut server = Server::start_without_certificate(Limits::default(), drain_time);
     server.serve_new_leaf();
     let mut idle_client = server.connect().await;
     let mut stalled_client = server.connect().await;

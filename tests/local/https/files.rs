@@ -116,7 +116,7 @@ async fn renewed_certificate_is_served_unless_its_key_does_not_match() {
     wait_until_served(&server, &second).await;
     assert!(readiness.is_ready(), "{:?}", readiness.missing());
 
-    // The key belongs to another certificate.
+    // The key belongs to another certificate, so new connections must keep getting the second one.
     volume.swap("3", &third.certificate.pem, &first.key);
     for _ in 0..20 {
         wait_until_served(&server, &second).await;

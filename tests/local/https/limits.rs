@@ -1,4 +1,7 @@
 //! Tests the server's limits on time, memory and connections, per client and in total.
+//!
+//! A body of up to `Limits::small` bytes is *small*. Small and large reviews have separate memory budgets and limits on
+//! concurrency. The fake reviewer blocks on the body `wait`, with any trailing spaces, until the test calls `release`.
 
 use std::time::Duration;
 
@@ -88,7 +91,7 @@ async fn idle_connections_of_one_client_do_not_block_others() {
         server.assert_serves().await;
     }
 
-    // The oldest connections were closed to make room.
+    // Only 20 of the 60 connections fit, so the oldest were closed to make room.
     for idle in &mut idle_clients[..40] {
         idle.wait_until_closed().await;
     }

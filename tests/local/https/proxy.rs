@@ -110,7 +110,8 @@ impl Mock {
         command
     }
 
-    /// Runs the program, and returns the handshakes that precede its first API request.
+    /// Runs the program, and returns the handshakes that precede its first API request: `CONNECT host:443, TLS`
+    /// is an HTTP tunnel with TLS inside, and `TLS` alone is a direct connection.
     async fn route_of(&self, mut program: Command) -> String {
         tokio::select! {
             biased;
@@ -129,6 +130,7 @@ impl Mock {
                     route.push("TLS".to_owned());
                 }
                 SOCKS => route.push(accept_socks(&mut stream).await),
+                // The first letter of `CONNECT`.
                 b'C' => route.push(accept_connect(&mut stream).await),
                 _ => return route,
             }
@@ -181,6 +183,7 @@ async fn kubeconfig_and_environment_choose_the_proxy() {
         (
             "credentials in proxy-url",
             remote.proxy_url("http://a:b%40@MOCK"),
+            // `a:b@` in base64.
             "CONNECT cluster.invalid:443 YTpiQA==, TLS",
         ),
         (

@@ -13,7 +13,7 @@ use crate::{Output, UserManagedNodes};
 #[derive(Clone, Debug)]
 pub struct Release {
     pub name: String,
-    /// The number of each pod's seed, by ordinal. There may be more seeds than replicas.
+    /// Each pod's validator number in [`UserManagedNodes::keys`], by ordinal. There may be more seeds than replicas.
     pub seeds: Vec<usize>,
     pub replicas: usize,
     /// Whether the pod template has `stellar.org/join` and the annotations for protection.
@@ -44,7 +44,7 @@ impl Release {
         changed
     }
 
-    /// A copy whose pods cannot vote, although stellar-core reports `Synced!`.
+    /// A copy whose pods accept no peer and so cannot vote, although stellar-core reports `Synced!`.
     pub fn broken(&self) -> Self {
         self.with_config("PREFERRED_PEERS_ONLY", true)
     }
@@ -138,7 +138,8 @@ impl Release {
             "global": { "image": { "core": { "tag": tag, "pullPolicy": "Never" } } },
             "core": {
                 "labels": self.pod_metadata()["labels"], "annotations": self.pod_metadata()["annotations"],
-                "replicaCount": self.replicas, "initScript": script, "args": ["run", "--conf", "/rendered/own.cfg", "--console"],
+                "replicaCount": self.replicas, "initScript": script,
+                "args": ["run", "--conf", "/rendered/own.cfg", "--console"],
                 "extraVolumes": [{ "name": "rendered", "emptyDir": {} }],
                 "extraVolumeMounts": [{ "name": "rendered", "mountPath": "/rendered" }],
                 "persistence": { "enabled": true, "storageClass": "standard", "size": "1Gi" },

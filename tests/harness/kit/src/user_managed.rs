@@ -71,7 +71,8 @@ impl UserManagedNodes {
     pub(crate) fn config(&self, number: usize, overrides: &Value) -> String {
         let trusted: Vec<&str> = (1..=4).map(|trusted| self.keys.public_key(trusted)).collect();
         let mut config = json!({
-            "NETWORK_PASSPHRASE": self.keys.passphrase(), "NODE_SEED": self.keys.seed(number), "NODE_IS_VALIDATOR": true,
+            "NETWORK_PASSPHRASE": self.keys.passphrase(), "NODE_SEED": self.keys.seed(number),
+            "NODE_IS_VALIDATOR": true,
             "DATABASE": "sqlite3:///var/lib/stellar/stellar.db", "BUCKET_DIR_PATH": "/var/lib/stellar/buckets",
             "QUORUM_SET": { "THRESHOLD_PERCENT": 67, "VALIDATORS": trusted },
             "HISTORY": { "none": { "get": "cp /no-archive/{0} {1}" } },
@@ -100,7 +101,7 @@ impl UserManagedNodes {
             .collect()
     }
 
-    /// Waits until `peers` shows this status for each of these nodes, and no longer reports it as temporary.
+    /// Waits until `peers` shows this status for each of these nodes, with nothing pending (the health `waits`).
     pub async fn wait_for_status(&self, status: &str, numbers: &[usize]) {
         let mut shown = BTreeMap::new();
         wait_for(&format!("{numbers:?} to be {status}"), DEFAULT_TIMEOUT, async || {

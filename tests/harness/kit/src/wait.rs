@@ -9,7 +9,7 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(90);
 pub const TIMEOUT_FACTOR: u32 = 3;
 /// How often a condition is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Longer on real nodes, where most checks start kubectl and the pods need the CPU.
+/// Longer on real nodes (`STELLAR_NODE_DIR` is set), where most checks start kubectl and the pods need the CPU.
 const POLL_INTERVAL_ON_NODES: Duration = Duration::from_secs(1);
 /// How often a long wait prints what it waits for. `tests/harness/run` kills a step that prints nothing for 600 s, and
 /// the test could then print neither its failure nor the operator's log.

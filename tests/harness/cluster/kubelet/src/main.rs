@@ -1,9 +1,9 @@
-//! The part of a kubelet that kwok lacks, for simulated clusters. Development only.
+//! The part of a kubelet that kwok (a simulator of Kubernetes nodes) lacks, for simulated clusters. Development only.
 //!
 //! It runs `render-config` init containers as processes, publishes their status, and provisions volumes. It also runs
 //! the operator's pods that have an annotation for it, and serves logs. kwok writes all other pod statuses
-//! (`tests/harness/cluster/stages`). The program writes only below `--root`. As a second process, `egress` keeps the API
-//! server's connections on this machine.
+//! (`tests/harness/cluster/stages`). The program writes only below `--root`. As a second process, `egress` keeps the
+//! API server's connections on this machine.
 
 mod address;
 mod egress;

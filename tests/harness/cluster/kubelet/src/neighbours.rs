@@ -1,4 +1,6 @@
-//! Finds the public keys of the StellarNodes beside a pod. Such a key votes only while its own pod serves.
+//! Records the public keys of the StellarNodes in a pod's group, its *neighbours*, for the simulated quorum in `links`.
+//!
+//! `links` assumes that an unknown key votes outside the cluster. A neighbour's vote needs its pod to be running.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -13,7 +15,8 @@ use crate::{keypair, status};
 
 const FILE: &str = "neighbours";
 
-/// Writes the public keys of a pod's group to a file in its directory.
+/// Writes the public keys of a pod's group to a file in its directory. Writes nothing if the namespace has more than
+/// [`MAX_NETWORK_SIZE`] StellarNodes, because `links` simulates no quorum for networks of that size.
 pub(crate) async fn record(client: &Client, pod: &Pod, directory: &Path) -> anyhow::Result<()> {
     let namespace = &pod.namespace().unwrap_or_default();
     let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("stellar.org", "v1alpha1", "StellarNode"));
@@ -31,32 +34,33 @@ pub(crate) async fn record(client: &Client, pod: &Pod, directory: &Path) -> anyh
     let keys: Vec<String> = nodes
         .iter()
         .filter(|node| pod_owner.is_some_and(|pod_owner| group(pod_owner) == group(node)))
+        // A node without a StatefulSet counts too: the operator may be about to create it.
         .filter(|node| {
             sets.iter()
                 .find(|set| set.name_any() == node.name_any())
-                .is_none_or(is_simulated)
+                .is_none_or(has_render_container)
         })
         .filter_map(|node| public_key(node, &secrets.items))
         .collect();
     Ok(std::fs::write(directory.join(FILE), keys.join("\n"))?)
 }
 
-/// The network and the list of a StellarNode.
+/// The network and the peer list of a StellarNode.
 fn group(node: &DynamicObject) -> [&serde_json::Value; 2] {
     let spec = &node.data["spec"];
     [&spec["network"], &spec["validatorConfig"]["knownPeersRef"]["name"]]
 }
 
-/// The pod of a user's StatefulSet renders no config, so it has no simulated connections.
-fn is_simulated(set: &StatefulSet) -> bool {
+/// `links` tracks only pods with this init container, which a user's own StatefulSet lacks.
+fn has_render_container(set: &StatefulSet) -> bool {
     let pod = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     let containers = pod.and_then(|pod| pod.init_containers.as_ref());
     containers.is_some_and(|all| all.iter().any(|container| container.name == RENDER_CONFIG))
 }
 
-/// The keys that [`record`] wrote.
-pub(crate) fn read(pod: &Path) -> HashSet<String> {
-    let keys = std::fs::read_to_string(pod.join(FILE)).unwrap_or_default();
+/// The keys that [`record`] wrote; empty if it wrote no file.
+pub(crate) fn read(pod_directory: &Path) -> HashSet<String> {
+    let keys = std::fs::read_to_string(pod_directory.join(FILE)).unwrap_or_default();
     keys.lines().map(str::to_owned).collect()
 }
 

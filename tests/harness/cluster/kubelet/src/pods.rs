@@ -1,4 +1,6 @@
 //! Runs the init containers of pods that are bound and have an address.
+//!
+//! A *served* pod is an operator pod whose main container also runs as a process: see `served`.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -21,9 +23,9 @@ use crate::status::{self, Ended};
 use crate::terminated::Terminated;
 use crate::{Arguments, ledgers, neighbours, now, volumes};
 
-/// A pod's own `--read-late`.
+/// Annotation that overrides `--read-late` for one pod.
 const READ_LATE: &str = "test.stellar.org/read-late";
-/// The last checkpoint in the external archive of a pod.
+/// Annotation with the last checkpoint in the external archive of a pod.
 const CHECKPOINT: &str = "test.stellar.org/checkpoint";
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The back-off of a container. A kubelet's is 10 s to 5 min, which is too long for tests.
@@ -267,7 +269,8 @@ async fn run_until_success(
         }
 
         restarts += 1;
-        // A kubelet does not back off after the first failure. Only this container of format 3 depends on that.
+        // A kubelet does not back off after the first failure. Only the `await-ledger` of older pods (format 3) depends
+        // on that: its first run reports and fails, and its second run waits.
         if restarts == 1 && name == "await-ledger" {
             let running = serde_json::json!({ "running": { "startedAt": now() } });
             pod = status::publish(api, &pod, name, &running, restarts).await?;

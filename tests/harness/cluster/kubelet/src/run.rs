@@ -15,6 +15,11 @@ const PROGRAM: &str = "stellar-operator";
 const DEFAULT_MESSAGE_PATH: &str = "/dev/termination-log";
 /// Marks every process of a cluster for `tests/harness/cluster/down`.
 const CLUSTER_MARKER: &str = "STELLAR_CLUSTER_PROCESS_OF";
+/// The exit codes that a container runtime reports for SIGKILL, and for a program that cannot start.
+const EXIT_KILLED: i32 = 137;
+const EXIT_NOT_STARTED: i32 = 128;
+/// How much of the log's end a kubelet uses in place of a missing termination message.
+const LOG_TAIL_BYTES: usize = 2048;
 
 /// Whether the container really runs. Only the operator's own program is available here, and no stellar-core.
 pub(crate) fn is_real(container: &Container) -> bool {
@@ -94,7 +99,7 @@ pub(crate) fn prepare(
         Some(first) if !is_program(Some(first)) => expand_and_rewrite(first),
         _ => operator.display().to_string(),
     };
-    // No container here runs the copy of the program, and a debug build is large.
+    // `--copy-to` copies the program into the pod. No container here runs that copy, and a debug build is large.
     let flags = container
         .args
         .iter()
@@ -141,8 +146,8 @@ pub(crate) async fn run(prepared: &Prepared, fall_back_to_log: bool, containers:
         Err(error) => Err(error),
     };
     let (exit_code, failure) = match outcome {
-        Ok(status) => (status.code().unwrap_or(137), String::new()),
-        Err(error) => (128, format!("{}: {error}", prepared.program)),
+        Ok(status) => (status.code().unwrap_or(EXIT_KILLED), String::new()),
+        Err(error) => (EXIT_NOT_STARTED, format!("{}: {error}", prepared.program)),
     };
 
     let mut content = std::fs::read(&prepared.message).unwrap_or_default();
@@ -150,7 +155,7 @@ pub(crate) async fn run(prepared: &Prepared, fall_back_to_log: bool, containers:
         let log = std::fs::read(&prepared.log).unwrap_or_default();
         let begin = usize::try_from(earlier_log_size)
             .unwrap_or(0)
-            .max(log.len().saturating_sub(2048))
+            .max(log.len().saturating_sub(LOG_TAIL_BYTES))
             .min(log.len());
         content = log[begin..].to_vec();
     }

@@ -1,7 +1,7 @@
-//! Runs the real `health` container of a pod that joined by the label or asks for it, beside a simulated stellar-core.
+//! Runs the real `health` sidecar, beside a simulated stellar-core, in user-managed pods and with `RUNS_SIDECAR`.
+//! Other pods get a stub, which answers only the operator's check of a restarted validator's ledger.
 //!
-//! It listens at the pod's address, which is one of loopback (`stages/`).
-//! Any other pod with such a container answers only the operator's check of a restarted validator's ledger.
+//! Both listen at the pod's IP, which is a loopback address (`tests/harness/cluster/stages`).
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
@@ -26,6 +26,8 @@ const BLOCKED: &str = "test.stellar.org/blocked";
 const RUNS_SIDECAR: &str = "test.stellar.org/sidecar";
 /// Annotation of a pod: from now on its ledgers have other hashes.
 const FORKED: &str = "test.stellar.org/forked";
+/// The port of the `health` sidecar.
+const HEALTH_PORT: u16 = 11628;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sidecars {
@@ -70,6 +72,7 @@ fn sidecar_of(pod: &Pod) -> Option<&Container> {
     containers.find(|container| container.name == "health")
 }
 
+/// The webhook puts `stellar.org/added` on user-managed pods.
 fn runs_real_sidecar(pod: &Pod) -> bool {
     pod.annotations().contains_key("stellar.org/added") || pod.annotations().contains_key(RUNS_SIDECAR)
 }
@@ -88,7 +91,7 @@ async fn serve_rising_ledger(address: &str) -> std::io::Result<()> {
         )),
     };
 
-    let listener = TcpListener::bind((address, 11628)).await?;
+    let listener = TcpListener::bind((address, HEALTH_PORT)).await?;
     axum::serve(
         listener,
         axum::Router::new().route("/ledger", axum::routing::get(respond)),
@@ -132,14 +135,15 @@ async fn run_sidecar(
     let mut prepared = prepared.map_err(|reason| anyhow::anyhow!("{reason:?}"))?;
     let core = Arc::new(Core::start(&directory.join("volumes"), &pod.name_any(), networks)?);
 
-    // One socket stands for both ports. Nothing listens at the pod's own address.
+    // One socket is both stellar-core's HTTP port and its peer port. If the config disables the HTTP port, the sidecar
+    // is sent to the pod's IP, where nothing listens on this port.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let port = listener.local_addr()?.port();
     let host = if core.has_command_port() { "127.0.0.1" } else { address };
-    prepared.set_flag("--listen", &format!("{address}:11628"));
+    prepared.set_flag("--listen", &format!("{address}:{HEALTH_PORT}"));
     prepared.set_flag("--info-url", &format!("http://{host}:{port}/info"));
     prepared.set_flag("--peer-port", &port.to_string());
-    // With an empty label, the C library refuses a name without asking a DNS server.
+    // This gives each peer's name an empty DNS label, which the C library refuses without asking a DNS server.
     prepared.set_flag("--cluster-domain", ".");
     let _sidecar = run::spawn(&prepared)?;
 

@@ -122,7 +122,7 @@ impl Sources {
             sources.secrets.extend(secret.map(|secret| (name, secret_data(secret))));
         }
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        // Only that container reads or writes a claim.
+        // Only `await-ledger` reads or writes a PVC, so other pods need no volume names.
         let volumes = volumes.filter(|_| crate::status::find(pod, crate::links::AWAIT_LEDGER).is_some());
         for source in volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref()) {
             let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &namespace);
@@ -208,8 +208,8 @@ impl History {
         versions.drain(..old.saturating_sub(1));
     }
 
-    /// The content that was `delay` ago, or the first one of a newer ConfigMap. A failed mount would stagger the first
-    /// start of a network, and simulated pods then vote without the quorum of their written set.
+    /// The content as it was `delay` ago. A ConfigMap that is younger gives its first version, because a failed mount
+    /// would stagger a network's first start, and simulated pods would then vote without their quorum.
     fn at(&self, namespace: &str, name: &str, delay: Duration) -> Option<Data> {
         let maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let versions = maps.get(&(namespace.to_owned(), name.to_owned()))?;

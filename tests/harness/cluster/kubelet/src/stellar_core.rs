@@ -1,7 +1,7 @@
 //! Answers the few HTTP commands of stellar-core that a `health` container sends.
 //!
-//! The cores of one passphrase share a ledger, which rises each second, and see each other while they run. They connect to
-//! nobody and need no quorum. One that knows no peer stays at the genesis ledger.
+//! The cores of one passphrase share a ledger, which rises each second, and see each other while they run. They connect
+//! to nobody and need no quorum. One that knows no peer stays at the genesis ledger.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::{keypair, now};
 /// The values that a vote changes: their names in `/upgrades` and in `/info`.
 const UPGRADES: [(&str, &str); 2] = [("protocolversion", "version"), ("basereserve", "baseReserve")];
 
-/// By passphrase.
+/// The simulated networks, by passphrase.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Networks(Arc<Mutex<HashMap<String, Network>>>);
 
@@ -125,11 +125,13 @@ impl Core {
             .into_iter()
             .flatten()
             .filter_map(Value::as_str);
+        // Simulated pods have loopback addresses.
         let pods = known.filter(|peer| peer.starts_with("127."));
         let organisation_members = self.organisation_members().filter(|entry| entry["ADDRESS"].is_string());
         lock(&self.commands).peers.len() + pods.count() + organisation_members.count()
     }
 
+    /// Ledger 1 is the genesis ledger.
     fn ledger(&self) -> u64 {
         match self.peer_count() {
             0 => 1,
@@ -146,11 +148,12 @@ impl Core {
         let agree: Vec<String> = agree.into_iter().flatten().collect();
         let set = self.satisfied_set(&agree).unwrap_or_else(|| json!({ "v": members }));
         let validated = (self.config["NODE_IS_VALIDATOR"] == true).then_some(true);
-        json!({ "node": self.key, "qset": { "ledger": self.ledger(), "agree": agree, "value": set, "validated": validated } })
+        let qset = json!({ "ledger": self.ledger(), "agree": agree, "value": set, "validated": validated });
+        json!({ "node": self.key, "qset": qset })
     }
 
-    /// Its flat quorum set, if these keys satisfy it. A real one closes no ledger otherwise, and so is no quorum
-    /// observer.
+    /// This core's flat quorum set, if these keys satisfy it. Otherwise a real stellar-core closes no ledger, and so is
+    /// no quorum observer.
     fn satisfied_set(&self, agree: &[String]) -> Option<Value> {
         let set = &self.config["QUORUM_SET"];
         let keys = set["VALIDATORS"].as_array()?;
@@ -168,11 +171,12 @@ impl Core {
         for (name, value) in self.in_network(|network| network.upgraded.clone()) {
             ledger[name] = json!(value);
         }
-        // The real one shows its role only after a ledger, and says `Synced!` before any.
+        // A real stellar-core shows its role only after a ledger, and says `Synced!` before any.
         let validated = (self.config["NODE_IS_VALIDATOR"] == true).then_some(true);
         let qset = (number > 1).then(|| json!({ "phase": "EXTERNALIZE", "validated": validated }));
         json!({ "info": {
-            "state": "Synced!", "startedOn": "once", "network": self.config["NETWORK_PASSPHRASE"], "protocol_version": 27,
+            "state": "Synced!", "startedOn": "once", "network": self.config["NETWORK_PASSPHRASE"],
+            "protocol_version": 27,
             "ledger": ledger, "peers": { "authenticated_count": self.peer_count() }, "quorum": { "qset": qset },
         } })
     }

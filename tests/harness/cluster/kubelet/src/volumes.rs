@@ -49,7 +49,7 @@ pub(crate) fn make(pod: &Pod, directory: &Path, sources: &Sources) -> Result<(),
 
 /// Links a directory to the content of a PersistentVolume, which outlives pods and claims.
 fn link(target: &Path, volumes_of_pod: &Path, volume: &str) -> io::Result<()> {
-    // They are in ROOT/NAMESPACE/POD/UID.
+    // `volumes_of_pod` is ROOT/NAMESPACE/POD/UID/volumes.
     let root = volumes_of_pod.ancestors().nth(4).unwrap_or(volumes_of_pod);
     let content = root.join(".volumes").join(volume);
     fs::create_dir_all(&content)?;

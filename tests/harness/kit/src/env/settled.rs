@@ -57,7 +57,7 @@ impl TestEnv {
         }
     }
 
-    /// Writes the record with which the operator lists a validator whose pod does not serve yet.
+    /// Writes the operator's member annotation, so that a validator is listed before its peer port is open.
     async fn record_as_member(&self, name: &str) {
         let ip = wait_for(&format!("an address of {name}"), CONVERGE_TIMEOUT, async || {
             self.pod_ip(name)
