@@ -28,6 +28,7 @@ use test_kit::wait_for;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
+/// The delay of each request to the object store, and the interval at which a process is polled.
 const LATENCY: Duration = Duration::from_millis(30);
 const TIMEOUT: Duration = Duration::from_secs(900);
 /// The number of checkpoints in an outage of one hour.
@@ -56,6 +57,7 @@ async fn main() {
     );
 
     let mut rows = Vec::new();
+    // Three ages, each ten times the last, and the youngest again with one large bucket file.
     for (checkpoints, megabytes) in [(81, 0), (810, 0), (8100, 0), (81, 1000)] {
         let costs = measure(checkpoints, megabytes).await;
         for (until, cost) in ["safe", "restored", "safe after an outage"].into_iter().zip(&costs) {
@@ -120,6 +122,7 @@ async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 3] {
 
     let seed = stellar_strkey::ed25519::PrivateKey([1; 32]).as_unredacted().to_string();
     let config = format!("NETWORK_PASSPHRASE=\"{NETWORK}\"\nNODE_SEED=\"{}\"\n", seed.as_str());
+    // The start permit makes `await-ledger` restore the backup up to this ledger.
     let permit = json!({ "pod": "1", "role": { "restore": format!("{last}:{hash}") } });
     write(&root.join("core.cfg"), config.as_bytes());
     write(&root.join("order.json"), permit.to_string().as_bytes());

@@ -1,5 +1,5 @@
-//! The cost of one discovery cycle without its writes: caches → observation → plan, for groups at rest and after one
-//! change.
+//! The cost of one discovery cycle without its writes: caches → observation → plan, for groups with nothing left to do
+//! and after one pod's address changes.
 
 #![allow(clippy::unwrap_used, missing_docs)]
 #![allow(clippy::disallowed_methods, reason = "a benchmark can call only the public adapters")]
@@ -15,6 +15,7 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
+/// The numbers of validators in the group.
 const SIZES: [usize; 3] = [10, 100, 1_000];
 
 fn main() {

@@ -181,6 +181,7 @@ fn cycles(size: u64) -> anyhow::Result<[Cost; 6]> {
 
 /// The counts of one review by their names.
 fn review(path: &Path) -> anyhow::Result<[(String, u64); 3]> {
+    // The first of two rounds is a warm-up. Bytes are known only per process, so they are the difference of two runs.
     let rounds = parts(&["reviews", path.name, "2"])?;
     let cost = rounds.last().context("no reviews were counted")?;
     let [once, twice] = ["1", "2"].map(|rounds| allocated_bytes(&["reviews", path.name, rounds]));

@@ -1,4 +1,4 @@
-//! The measured reviews: captured ones (`tests/data/reviews`), and two enlarged ones.
+//! The AdmissionReviews to measure: captured ones (`tests/data/reviews`), and two enlarged ones.
 //!
 //! The additions are text in the places where an API server writes it: the object, its `managedFields`, and for an
 //! update the stored object and kubectl's `last-applied-configuration`. So the order and share of each part stay as

@@ -136,7 +136,7 @@ pub(crate) const WORST: [Worst; 18] = [
     },
 ];
 
-/// The review of an update without changes, which runs every rule twice.
+/// The review of an update that changes only the version, so that the rules run on both the old and the new node.
 pub(crate) fn review(node: &Value) -> Vec<u8> {
     let mut before = node.clone();
     before["spec"]["version"] = json!("26.0.0");

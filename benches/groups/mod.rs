@@ -138,6 +138,7 @@ pub(crate) fn objects(count: usize) -> Objects {
             deserialize::<Pod>(pod(&sets[number], number, &report))
         })
         .collect();
+    // Empty the conversion cache, so that the first measured observation converts every object.
     objects.known = Arc::default();
     objects
 }

@@ -42,6 +42,7 @@ pub(crate) struct Figures {
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) contest: Contest,
+    /// The size of the review in bytes.
     pub(crate) body: usize,
     pub(crate) figures: Vec<Figures>,
 }

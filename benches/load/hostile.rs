@@ -127,6 +127,7 @@ fn expensive_review() -> Vec<u8> {
     worst_review("quorum-domains", 160)
 }
 
+/// This review and the next are just within the webhook's limit of 20,000 JSON values per object (`MAX_VALUES`).
 fn sidecars() -> Vec<u8> {
     let mut review: Value = serde_json::from_slice(&worst_review("empty-sidecars", 19_900)).expect("JSON");
     review["request"]["operation"] = json!("CREATE");
@@ -261,6 +262,7 @@ async fn measure_under_attack(
             }
         });
     }
+    // Let the attack build up before measuring.
     sleep(time / 4).await;
 
     let mut measured = Measurements::default();

@@ -52,6 +52,7 @@ fn start() -> anyhow::Result<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
+        // This program starts itself as each Rust server: with `serve` for a contest, with `guarded` for `hostile`.
         ["serve", kind, port, certificates] => {
             let kind = Kind::named(kind)?;
             let address = SocketAddr::from(([127, 0, 0, 1], port.parse()?));

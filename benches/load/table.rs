@@ -64,6 +64,7 @@ fn rows<'a>(figures_of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
     };
     let echo = figures_of(Kind::Echo);
     let (measured, compared) = (per_core(&ours.connections), per_core(&echo.connections));
+    // Each bound is a ratio to the other server: the operator must reach 0.6 times the speed of the echo, and so on.
     vec![
         speed(Kind::Echo, 0.6),
         speed(Kind::Plain, 2.5),

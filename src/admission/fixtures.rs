@@ -67,7 +67,7 @@ pub(super) fn assert_only_warning(case: &str, warnings: &[String], expected: Opt
     }
 }
 
-/// A valid validator.
+/// A valid testnet validator of version 26.0.1 in the namespace `stellar`, whose seed is in the Secret `{name}-seed`.
 pub(crate) fn validator(name: &str) -> Value {
     json!({
         "apiVersion": "stellar.org/v1alpha1",
@@ -82,7 +82,7 @@ pub(crate) fn validator(name: &str) -> Value {
     })
 }
 
-/// A valid Horizon server.
+/// A valid Horizon server named `api`.
 pub(crate) fn horizon() -> Value {
     json!({
         "apiVersion": "stellar.org/v1alpha1",
@@ -113,6 +113,8 @@ pub(super) fn invalid_validator() -> Value {
 }
 
 /// A validator's StatefulSet as a user would write it, with these containers.
+///
+/// `fieldOfTomorrow` stands for a field that a later Kubernetes adds, which the webhook must leave unchanged.
 pub(crate) fn stateful_set(containers: &Value) -> Value {
     json!({
         "apiVersion": "apps/v1",

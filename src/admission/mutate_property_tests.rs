@@ -48,6 +48,7 @@ fn without_additions(mut object: Value, before: &Value) -> Value {
     object
 }
 
+/// The default peer port, stellar-core's HTTP port, another valid port, a privileged port, and two invalid numbers.
 fn port_number() -> impl Strategy<Value = i64> {
     prop_oneof![Just(11625), Just(11626), Just(11700), Just(80), Just(70000), Just(0)]
 }
@@ -84,6 +85,7 @@ fn any_stateful_set() -> impl Strategy<Value = Value> {
     (prop::collection::vec(container(), 0..4), annotation).prop_map(|(containers, annotation)| {
         let mut object = stateful_set(&Value::from(containers));
         match annotation {
+            // No annotations, only an unrelated annotation, or the peer port annotation.
             None => {}
             Some(None) => object["metadata"]["annotations"] = json!({ "other": "kept" }),
             Some(Some(port)) => {

@@ -143,6 +143,7 @@ fn mutation_does_not_copy_an_invalid_peer_port_to_another_field() {
     ]));
     let port_field = "spec.template.spec.containers[0].ports[0].containerPort";
 
+    // A copy of the invalid port would cause a second error, at a field that the user never wrote.
     for (case, set, field) in [
         (
             "HTTP port annotated",
@@ -230,6 +231,7 @@ fn set_with_port(name: &str, number: u16) -> Value {
 
 #[test]
 fn annotation_follows_peer_port_when_only_the_port_changes() {
+    // 11626 is invalid as a peer port, because stellar-core uses it for HTTP.
     let set = |port: u16, annotation: &str| with_peer_port_annotation(set_with_port("peer", port), annotation);
     let usual = mutated(&set_with_port("peer", 11625));
     assert_eq!(usual["metadata"]["annotations"]["stellar.org/peer-port"], "11625");

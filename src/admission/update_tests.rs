@@ -110,6 +110,8 @@ fn one_stored_error_excuses_only_one_error_of_its_kind() {
     assert_eq!(verdict.errors.len(), 1, "{verdict:?}");
 }
 
+/// A downgrade is risky if the older release cannot open the database or connect to the newer release. Each of 25.0,
+/// 25.1, 25.2 and 26 writes a newer database schema: see `SERIES` in `src/core_config/upgrades.rs`.
 #[test]
 fn risky_validator_downgrade_gets_one_warning_that_version_is_older() {
     for (old, new, is_warned) in [

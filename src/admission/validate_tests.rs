@@ -11,6 +11,7 @@ use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 
 const PORT_ANNOTATION: &str = "metadata.annotations[stellar.org/peer-port]";
+const MAX_NAME_LENGTH: usize = 52;
 
 fn validator_spec(field: &str, value: Value) -> Value {
     with_spec(validator("v1"), field, value)
@@ -69,7 +70,7 @@ fn valid_objects_get_no_error_or_warning() {
         ("highest port", validator_config("peerPort", json!(65535))),
         ("StatefulSet with ports", set_with_ports(&both_ports)),
         ("StatefulSet with annotation", set_with_annotated_port("11625")),
-        ("longest name", validator(&"a".repeat(52))),
+        ("longest name", validator(&"a".repeat(MAX_NAME_LENGTH))),
         ("seed in a file", kms_validator("/mnt/seed")),
         ("known annotation", paused),
         ("another kind", json!({ "apiVersion": "v1", "kind": "Pod" })),
@@ -205,7 +206,7 @@ fn invalid_field_of_stellar_node_is_refused_with_the_fix() {
         ("dot in name", validator("v.1"), "metadata.name", "52"),
         ("name starts with a digit", validator("1v"), "metadata.name", "start with a letter"),
         ("name ends with a hyphen", validator("v-"), "metadata.name", "end with a letter or digit"),
-        ("long name", validator(&"a".repeat(53)), "metadata.name", "53 characters"),
+        ("long name", validator(&"a".repeat(MAX_NAME_LENGTH + 1)), "metadata.name", "53 characters"),
         ("unknown node type", validator_spec("nodeType", json!("Core")), "spec.nodeType",
             "Validator, Horizon or SorobanRpc"),
         ("two replicas", validator_spec("replicas", json!(2)), "spec.replicas", "set replicas to 1"),

@@ -9,6 +9,9 @@ pub(super) const POD_ANNOTATIONS: &str = "/spec/template/metadata/annotations";
 pub(super) const POD_LABELS: &str = "/spec/template/metadata/labels";
 
 /// Returns a user's StatefulSet with the shape of SDF's chart, before admission.
+///
+/// It has one replica, and the containers `core` (peer port 11625, HTTP port 11626) and `exporter` (port 9473). `core`
+/// mounts the PVC `ledger` at `/var/lib/stellar`.
 pub(crate) fn chart_stateful_set(name: &str) -> Value {
     let text = include_str!("../../../tests/data/own-statefulset.yaml").replace("NAME", name);
     merge_at(
@@ -55,6 +58,7 @@ fn patched(mut set: Value, patch: &[json_patch::PatchOperation]) -> Value {
     set
 }
 
+/// Admits a creation with the sidecar image `first`.
 pub(crate) fn admit_create(set: &Value) -> Value {
     admit(set, None, "first").unwrap()
 }

@@ -61,6 +61,7 @@ fn hold_ends_only_when_operator_releases_it_after_all_pods_are_updated() {
         assert_eq!(admit_update(&held, &unjoined()), held, "{path}");
 
         // Neither the user nor the operator can end the hold while protection is requested.
+        // The operator's record of a member must also survive these updates.
         let held = annotate(held, &json!({ "stellar.org/member.3": "a record" }));
         let strategy_reset = merge_at(held.clone(), "/spec/updateStrategy", &rolling_update());
         assert_eq!(admit_update(&protected_at(path), &held), held, "{path}");

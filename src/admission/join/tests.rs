@@ -1,5 +1,7 @@
 //! Tests how the webhook admits a user-managed StatefulSet, which joins a peer list through the label
 //! `stellar.org/join`, and how it removes its additions when the label is removed.
+//!
+//! [`user_set`] has the containers `core` and `exporter` (port 9473). The webhook appends the sidecar `health` (11628).
 
 use proptest::prelude::*;
 
@@ -39,6 +41,7 @@ fn core_container_and_ports_are_detected_unless_annotations_name_them() {
         has_pvc: false,
     };
     let ports = format!("{POD_SPEC}/containers/0/ports");
+    // SDF's chart calls the HTTP (command) port `core`, and the peer port `core-peer`. Names win over numbers.
     let named_ports = json!([{ "name": "core", "containerPort": 80 }, { "name": "core-peer", "containerPort": 11626 }]);
     let annotations =
         json!({ labels::CORE_CONTAINER_NAME: "exporter", labels::PEER_PORT: "7000", labels::COMMAND_PORT: "7001" });
@@ -208,6 +211,8 @@ fn stored_accept_data_loss_applies_unless_request_sets_it_to_false() {
 #[test]
 fn ledger_counts_as_persistent_only_when_paths_or_annotation_indicate_the_pvc() {
     // The pod mounts the PVC `ledger` and the emptyDir `other`. An annotation may name the ledger's volume.
+    // Without it, the PVC's path needs a word such as `stellar` or `data`, and otherwise only neutral words such as
+    // `var`. The emptyDir's path must not suggest the ledger too. See `MountedPvcs::persists_ledger`.
     for (pvc_path, empty_dir_path, annotation, is_persistent) in [
         ("/var/lib/stellar", "/rendered", None, true),
         ("/mnt/disk1/stellar-core/", "/tmp", None, true),
@@ -302,6 +307,7 @@ fn sidecar_gets_resources_and_pull_secret_from_annotations() {
 
 #[test]
 fn invalid_sidecar_resources_annotation_is_refused() {
+    // Invalid syntax, amounts that are too small, and an unknown resource.
     for value in ["100m", "cpu=much", "memory=128", "memory=16Mi", "cpu=0", "disk=1Gi"] {
         let set = annotate(user_set(), &json!({ "stellar.org/sidecar-resources": value }));
 

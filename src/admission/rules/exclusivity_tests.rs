@@ -167,6 +167,8 @@ fn peer_list_cannot_have_the_name_of_the_config_map_of_a_node() {
     assert_eq!(error_fields(&validate(&validator("v2"), None, &existing)), [NAME_FIELD]);
 }
 
+/// A validator's Service is `NAME-headless`, and its group's PodDisruptionBudget is named after the peer list. Horizon
+/// gives its own name to both kinds of object.
 #[test]
 fn name_that_clashes_with_service_or_budget_of_another_node_is_refused() {
     let horizon_named = |name: &str| with_value(horizon(), "/metadata/name", &json!(name));

@@ -56,6 +56,7 @@ fn seed_messages(node: &Value, old: Option<&Value>) -> Vec<Message> {
 #[test]
 fn seed_in_any_field_is_refused_unless_already_stored() {
     let seed = seeds::sample(1);
+    // The last column is the path to the seed inside the field.
     #[rustfmt::skip]
     let cases = [
         (CORE_CONFIG, json!(seed_comment(1)), ""),

@@ -171,6 +171,7 @@ fn report_line_names_file_document_object_and_field() {
 fn report_states_how_many_failures_quorum_set_tolerates() {
     let output = text_report(&valid_node());
 
+    // On testnet, the default quorum set is the validator itself and SDF's three validators.
     let expected = "f: document 1: StellarNode a: the quorum set of 4 tolerates";
     assert!(output.contains(expected), "{output}");
 }
@@ -621,6 +622,7 @@ fn public_key_annotation_gets_warning_when_it_differs_from_seed() {
         let output = text_report(&format!("{secret}{node}"));
 
         assert_eq!(output.contains(&advice), warns, "{case}: {output}");
+        // This is the warning about an unknown annotation.
         assert!(!output.contains("means nothing"), "{case}: {output}");
     }
 }
@@ -652,6 +654,7 @@ fn no_output_format_shows_a_part_of_a_seed() {
 
 #[test]
 fn duplicate_addresses_are_reported_unless_quorum_set_is_oversized() {
+    // Each entry is a TOML table, and a text with more than 5,000 tables is not parsed.
     for (entries, is_reported) in [(2, true), (5001, false)] {
         let set = "[[VALIDATORS]]\nHOME_DOMAIN='a.org'\nPUBLIC_KEY='G'\nADDRESS='a'\n".repeat(entries);
 

@@ -71,6 +71,7 @@ fn seed_secret_is_refused_when_pod_could_not_read_a_seed_from_it() {
 #[test]
 fn sdf_mainnet_address_or_key_gets_warning_on_another_network() {
     let archive = "https://history.stellar.org/prd/core-live/core_live_002";
+    // The public key of one of SDF's mainnet validators.
     let keys = "PREFERRED_PEER_KEYS=['GCGB2S2KGYARPVIA37HYZXVRM2YZUEXA6S33ZU5BUDC6THSB62LZSTYH']";
 
     #[rustfmt::skip]
@@ -190,6 +191,7 @@ fn local_archive_gets_warning_unless_on_a_writable_persistent_mount() {
     let get = "cp /archive/{0} {1}";
     let put = "cp {0} /archive/{1}";
 
+    // The columns are the case, the volume, its mount path, whether the mount is read-only, and whether `check` warns.
     #[rustfmt::skip]
     let cases = [
         ("CSI volume", &csi, "/archive", false, false),
@@ -289,6 +291,7 @@ fn private_validator(version: &str, protocol: &Value) -> Value {
 fn release_that_does_not_fit_requested_protocol_gets_warning() {
     #[rustfmt::skip]
     let cases = [
+        // A release supports protocols up to its major version. RPC simulates only that protocol and the one before.
         ("all on one release", json!(27), "27.1.0", "SorobanRpc", "27.0.0", None),
         ("software upgraded first", json!(27), "28.0.0", "SorobanRpc", "28.0.0", None),
         ("old validator", json!(28), "27.1.0", "SorobanRpc", "28.0.0", Some("cannot vote for protocol 28")),
@@ -313,6 +316,7 @@ fn release_that_does_not_fit_requested_protocol_gets_warning() {
     }
 }
 
+/// Two releases connect if their ranges of overlay versions overlap: see `SERIES` in `src/core_config/upgrades.rs`.
 #[test]
 fn both_nodes_get_warning_when_releases_are_too_far_apart_to_connect() {
     for (core_version, node_type, version, is_cut_off) in [
@@ -323,6 +327,7 @@ fn both_nodes_get_warning_when_releases_are_too_far_apart_to_connect() {
         ("28.0.0", "SorobanRpc", "27.0.0", false),
         // This image may contain stellar-core 27.0, which still accepts 25.
         ("25.2.0", "SorobanRpc", "27.1.0", false),
+        // The overlay versions of 30.0.0 and 2.32.0 are unknown.
         ("30.0.0", "SorobanRpc", "26.0.0", false),
         ("28.0.0", "Horizon", "2.32.0", false),
     ] {

@@ -1,4 +1,4 @@
-//! Tests of the mistakes that show only when several objects are checked together, typically after an overlay.
+//! Tests of the mistakes that show only when several objects are checked together, typically after a kustomize overlay.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
@@ -105,6 +105,7 @@ fn encrypted_secret_values_are_not_validated() {
 
     #[rustfmt::skip]
     let cases = [
+        // SOPS and references to a secret manager get no warning, because other tools resolve them on deployment.
         ("SOPS value", labels::SEED_KEY, SOPS_VALUE, false),
         ("SOPS file", labels::SEED_KEY, &format!("{{\r\n\"data\": \"{SOPS_VALUE}\"}}"), false),
         ("Vault placeholder", labels::SEED_KEY, "<path:secret/data/a#seed>", false),
@@ -137,6 +138,7 @@ fn selector_that_misses_the_validator_pod_gets_warning() {
         ("team", "core", false),
         (labels::COMPONENT, labels::VALIDATOR, false),
         ("statefulset.kubernetes.io/pod-name", "a-0", false),
+        // This selector is not meant for a Stellar node.
         (labels::NAME, "another-application", false),
     ] {
         let mut selector = json!({ labels::NAME: labels::STELLAR_NODE, labels::INSTANCE: "a" });

@@ -1,5 +1,5 @@
 //! Tests that `import` carries over each port, address, file and program that the old validator depends on, or
-//! reports it before the step that stops that validator.
+//! reports it before the step that stops that validator. `hunter2` stands for a password, which must never be printed.
 
 use serde_json::json;
 

@@ -166,6 +166,7 @@ fn sole_validator_gets_quorum_set_with_only_self() {
 fn import_reports_how_quorum_set_of_watcher_changes() {
     let output = import(&watcher_config(""));
 
+    // The watcher trusts four organisations of three. As a validator, it becomes a fifth member of its own set.
     output.assert_printed("from 3 of 4 (2 of 3, 2 of 3, 2 of 3, 2 of 3) to 4 of 5 (2 of 3");
 }
 
@@ -262,7 +263,8 @@ fn import_keeps_every_archive_when_config_has_several() {
 
 #[test]
 fn invalid_input_is_refused_with_its_file_or_line() {
-    // The input file is named `0`.
+    // The input file is named `0`. In `core_config`, the settings are at line 5, the first [[VALIDATORS]] entry at
+    // line 18 and the second at line 24. `helm_release` puts five lines before the config.
     #[rustfmt::skip]
     let cases = [
         ("empty file", String::new(), "0: ", "the file is empty"),
@@ -331,6 +333,7 @@ fn large_manifests_are_imported() {
 
 #[test]
 fn error_names_the_right_line_after_a_long_document() {
+    // The long document has 31,002 lines. The release's config begins 6 lines later, and the setting is its line 5.
     let not_toml = "line 31008: the config that begins here is not TOML: line 5";
 
     for (setting, expected) in [("PEERPORT=1", "line 31012: "), ("A", not_toml)] {
@@ -445,6 +448,7 @@ fn helm_release_keeps_its_pod_settings_and_service() {
     assert_eq!(spec["validatorConfig"]["seedSecretRef"], "mine");
     assert_eq!(spec["validatorConfig"]["seedSecretKey"], "seed");
     assert_same_quorum_set(spec, &old, 0);
+    // 11629 is the port of the sidecar that serves the history archive.
     assert_eq!(output.object("service.yaml")["spec"]["ports"][1]["targetPort"], 11629);
     assert!(output.read("configmap.yaml").contains("http://old.stellar.svc"));
 
@@ -542,6 +546,7 @@ fn import_resolves_clashes_with_names_and_paths_of_the_operator() {
 
     let output = import(&json!({ "apiVersion": "v1", "kind": "List", "items": [set, config_map] }).to_string());
 
+    // The operator uses the volume name `seed` and the path `/tmp`, and `import` would name its Secret `core-1-seed`.
     let renamed_mount = json!({ "name": "own-seed", "mountPath": "/seed" });
     assert_eq!(output.spec()["volumeMounts"], json!([renamed_mount]));
     assert_eq!(output.validator_field("seedSecretRef"), "core-1-seed-imported");

@@ -73,6 +73,7 @@ fn run_rename(output: &ImportOutput, volume: &TempDir, prelude: &str) -> bool {
 fn rename_script_resumes_after_any_interruption() {
     let output = import_old_release();
 
+    // A full run has 14 moves: six paths into a staging directory and out again, and two renames of that directory.
     for moves in 0..14 {
         let case = format!("interrupted after {moves} moves");
         let volume = old_volume(&[]);
@@ -107,6 +108,7 @@ fn rename_script_merges_several_volumes_after_any_interruption() {
     let files = [on_bucket_volume, on_other_volumes].concat();
     let old_paths: Vec<&str> = files.iter().map(|(old, _)| *old).collect();
 
+    // A full run has 11 calls: five paths into the staging directory, four out of it, and two renames.
     for calls in 0..11 {
         let case = format!("interrupted after {calls} calls");
         let mounts = old_volume(&old_paths);
@@ -164,6 +166,7 @@ fn copy_script_can_be_repeated_until_new_validator_has_started() {
     assert!(copy_from(old.path()), "first run");
     assert!(copy_from(old.path()), "second run");
 
+    // The new validator's pod writes this marker at its first start.
     fs::write(new.path().join(".database-created"), "").unwrap();
     assert!(!copy_from(old.path()), "the new validator has started");
     assert_moved("copy.sh", new.path(), &FILES);

@@ -93,6 +93,7 @@ fn new_validator_copies_the_first_except_for_name_and_seed() {
 
         let mode = |file: &str| file_mode(&directory.0.path().join(file));
         assert_eq!(mode(&format!("secrets/{new}.env")) & 0o777, 0o600, "{new}");
+        // The rewritten kustomization keeps the mode of the files that were not touched.
         assert_eq!(mode(KUSTOMIZATION), mode("rpc.yaml"), "{new}");
     }
 }

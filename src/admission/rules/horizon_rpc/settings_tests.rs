@@ -48,6 +48,8 @@ fn outcome(case: &str, node: &Value, setting: &str) -> Outcome {
     outcome
 }
 
+/// RPC has its own value for each setting of the captive core's query server, from a variable or a default. If the
+/// webhook cannot know that value, it only warns.
 #[test]
 fn query_server_setting_is_refused_when_it_differs_from_rpc() {
     let other_port = rpc_with("HTTP_QUERY_PORT=11630");

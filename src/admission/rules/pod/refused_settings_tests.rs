@@ -75,6 +75,8 @@ fn setting_that_api_server_would_refuse_in_a_pod_is_refused() {
     }
 }
 
+/// The API server refuses such a Deployment, but accepts a validator's StatefulSet, to whose pod another webhook may
+/// add the volume. `data` is a volume of the operator, and `mine` is unknown.
 #[test]
 fn sidecar_mount_of_unknown_volume_is_a_warning_only_for_a_validator() {
     let mounts = json!([{ "name": "data", "mountPath": "/a" }, { "name": "mine", "mountPath": "/b" }]);

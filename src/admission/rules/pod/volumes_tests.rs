@@ -103,7 +103,7 @@ fn duplicate_or_too_many_volumes_and_duplicate_mounts_are_refused() {
     let volume = |number: u8| json!({ "name": format!("v{number}"), "emptyDir": {} });
     for (case, volumes) in [
         ("duplicate", json!([volume(1), volume(1)])),
-        ("33 volumes", (0..33).map(volume).collect()),
+        ("one more than the limit of 32", (0..33).map(volume).collect()),
         ("not a list", volume(1)),
     ] {
         assert_eq!(

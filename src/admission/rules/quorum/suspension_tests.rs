@@ -117,6 +117,7 @@ fn update_of_already_suspended_validator_gets_no_suspension_warning() {
 }
 
 /// A suspended validator keeps running until the generated set has shrunk. A deleted validator stops at once.
+/// A set of five needs four, so a deletion leaves no spare. Shrunk to four, it needs three; shrunk to three, all.
 #[test]
 fn generated_set_of_five_warns_on_deletion_but_not_on_suspension() {
     let five = network_with_generated_set(5);
