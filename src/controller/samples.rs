@@ -1,4 +1,7 @@
 //! Validators and snapshots for unit tests.
+//!
+//! By default, a validator is on testnet in the namespace `stellar`. Its pod started at `at(0)` and does not vote.
+//! Snapshots are taken at `at(1000)`.
 
 #![allow(clippy::unwrap_used)]
 

@@ -189,6 +189,7 @@ fn pods_with_sdf_images_prefer_amd64_unless_user_overrides_it() {
             (preferring(&zone), json!([zone, amd64])),
             (preferring(&arm64), json!([arm64])),
             (json!({ "image": "example.org/stellar/own" }), Value::Null),
+            // An empty affinity opts out of all defaults.
             (json!({ "affinity": {} }), Value::Null),
         ] {
             let template = template(node_type, &spec).unwrap();
@@ -206,6 +207,7 @@ fn discovery_and_controller_compute_the_same_spec_hash() {
     use crate::controller::observe::{assemble::Objects, cached_node::base_nodes};
 
     let mut spec = with_volume();
+    // Invalid network upgrades do not affect the pod, so neither side may trip over them.
     spec["validatorConfig"] = json!({ "upgrades": { "protocolVersion": "wrong" } });
     let cached = [std::sync::Arc::new(
         serde_json::from_value(json!(node("Validator", &spec))).unwrap(),
@@ -260,6 +262,7 @@ fn backup_url_with_variable_reference_is_refused() {
 fn small_ephemeral_storage_limit_is_raised_to_fit_the_operator_binary() {
     let limit = |amount: &str| json!({ "limits": { "ephemeral-storage": amount } });
 
+    // If the limits add up to less than 512Mi, the smallest gets 64Mi more. 10M rounds up to 10Mi.
     for (case, helper, core, expected) in [
         ("small helper limit", limit("32Mi"), json!({}), [Some("96Mi"), None]),
         ("small core limit", json!({}), limit("10M"), [None, Some("74Mi")]),

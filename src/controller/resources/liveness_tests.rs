@@ -1,4 +1,6 @@
 //! Runs the liveness script of Horizon and RPC with a fake `curl`, which spares the tests its timeouts.
+//!
+//! The script asks the API, and then the captive core's `/info`. It recognises a core process by its listening socket.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -15,6 +17,7 @@ const FAKE_CURL: &str = r#"curl() {
   esac
 }"#;
 
+// Exit codes of curl.
 const REFUSED: u8 = 7;
 const HTTP_ERROR: u8 = 22;
 const TIMEOUT: u8 = 28;
@@ -23,6 +26,7 @@ const TIMEOUT: u8 = 28;
 #[derive(Clone, Copy, Debug)]
 enum State {
     Synced,
+    /// A restarted core briefly says `Synced!`. A ledger that is 100 s old or more does not count as in sync.
     SyncedAtOldLedger,
     Halted,
     CatchingUp,
@@ -30,6 +34,7 @@ enum State {
     CoreUnresponsive,
     /// Another process has opened the core's port, and does not respond.
     NewCoreUnresponsive,
+    /// The core is blocked because Horizon reads no ledgers. Horizon's `/offers` then fails too.
     CoreWaitingForDatabase,
     ApiUnresponsive,
     ApiExited,

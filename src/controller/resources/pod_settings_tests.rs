@@ -72,6 +72,7 @@ fn platform_pod_security_omits_user_and_group_ids() {
     }
 }
 
+/// Returns a value for every pod setting. `fieldOfTomorrow` stands for a field that a later Kubernetes may add.
 fn all_settings() -> Value {
     json!({
         "podLabels": { "team": "a" },

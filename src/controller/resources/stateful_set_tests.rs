@@ -93,7 +93,7 @@ fn every_container_has_requests_and_limits_when_spec_sets_resources() {
     let pod = build_pod(&json!({ "resources": { "requests": amount, "limits": amount } }));
 
     let containers = all_containers(&pod);
-    assert_eq!(containers.len(), 4);
+    assert_eq!(containers.len(), 4, "render-config, new-db, health and stellar-core");
     for container in containers {
         let resources = &container["resources"];
         assert!(resources["limits"]["cpu"].is_string() && resources["limits"]["memory"].is_string());

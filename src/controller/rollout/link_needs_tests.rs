@@ -1,6 +1,9 @@
 //! Tests the restarts that reconnect a split group, and what delays them.
 //!
 //! The *fuse* (`--restart-fuse`) delays a second restart for the same peers, to prevent a restart loop.
+//!
+//! In `split_group`, the members `a` to `d` (indices 0 to 3) know no peers and do not vote. Times are in seconds, and
+//! now is 1000. By default, a peer list takes 30 s to propagate, a lost pod has 300 s of grace, and the fuse is 600 s.
 
 use std::time::Duration;
 
@@ -171,6 +174,7 @@ fn recent_restart_delays_only_that_member_and_only_for_a_while() {
     assert_needs_reconnect(&snapshot, "b", None);
     assert_needs_reconnect(&snapshot, "c", Some("waiting for stellar/b to restart first"));
 
+    // The fuse has ended, 600 s after the restart.
     snapshot.now = at(1501);
     assert_needs_reconnect(&snapshot, "a", None);
 }

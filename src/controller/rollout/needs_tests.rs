@@ -1,4 +1,7 @@
 //! Tests when a validator needs a restart for a changed spec or changed peers, and what that restart waits for.
+//!
+//! Times are in seconds, and now is 1000. A *foreign* StatefulSet lacks the operator's label (`ours` is false), so the
+//! operator cannot write to it. `mirror` is the copy of the member record in the StellarNode's status.
 
 use super::fixtures::{causes_and_waits, change_spec, needs_of, split_group, unlinked_mode};
 use super::needs::loaded_view;
@@ -53,6 +56,7 @@ fn dns_address_keeps_port_of_last_pod_and_falls_back_to_the_spec() {
         node.pod = None;
         workload_mut(node).member = None;
     };
+    // The sample's pod and member record have port 11625, and the spec now says 11700.
     let cases: [(&str, Change, u16); 4] = [
         ("pod runs", |_| {}, 11625),
         ("pod is lost", |node| node.pod = None, 11625),
@@ -86,6 +90,7 @@ fn loss_of_pod_is_recorded_in_status_only_for_foreign_stateful_set() {
 
 #[test]
 fn address_expires_after_grace_period_when_only_status_records_loss() {
+    // By default, the address of a lost pod stays in the list for 300 s.
     for (case, stored_loss, expected_loss, address_count) in [
         ("grace period begins", None, 1000, 2),
         ("grace period continues", Some(800), 800, 2),

@@ -1,6 +1,6 @@
 //! Tests that quorum sets decide whether the network can spare a validator for a restart.
 //!
-//! In each test, the first validator has a spec change, and the time is second 1000.
+//! In each test, the first validator has a spec change, and the time is second 1000. Limited waits last 600 s.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,6 +152,7 @@ fn any_absent_member_blocks_restart_when_quorum_sets_are_not_usable() {
         ("absent member's key is unknown", |nodes| nodes[4].public_key = None),
         ("a quorum set is unknown", |nodes| nodes[1].quorum_set = None),
         ("a quorum set is too large", |nodes| {
+            // One more than the `MAX_KEYS` that the operator analyses.
             nodes[1].quorum_set = Some(set(1, &vec!["a"; 100_001].join(" ")));
         }),
     ];

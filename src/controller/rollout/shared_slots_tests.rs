@@ -1,6 +1,7 @@
 //! Tests that namespaces share a network's restart slots fairly, and that no more validators are down than allowed.
 //!
-//! The time is second 1000, and a slot's deadline is 600 seconds after it began.
+//! The time is second 1000, and a slot's deadline is 600 seconds after it began. One validator may be down, unless a
+//! test says otherwise. `a/v` is the validator `v` in namespace `a`, and each namespace is one group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -63,6 +64,7 @@ fn slot(holder: &Validator, since: i64) -> Slot {
     }
 }
 
+/// Returns a slot that passed its deadline at second 900.
 fn stalled_slot(holder: &Validator) -> Slot {
     slot(holder, 300)
 }

@@ -111,6 +111,7 @@ fn restarts_wait_a_limited_time_for_a_member_that_never_voted() {
         plan(validators)
     };
 
+    // The default `--join-wait` is 600 s, so one second is left.
     let waiting = plan_if_joined_at(401);
     assert_eq!(holders(&waiting), [""; 0]);
     let expected = format!(
@@ -237,6 +238,7 @@ fn catching_up_extends_the_deadline_of_a_slot_only_once() {
     assert_eq!(slot_plan(&plan_with(600, 641, unchanged)).wake, Some(at(1001)));
 }
 
+/// A holder *gives back* a slot that it has not used.
 #[test]
 fn member_that_gave_back_its_slot_earliest_gets_the_next_slot() {
     let mut validators = all_pending();

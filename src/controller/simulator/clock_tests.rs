@@ -61,6 +61,7 @@ fn group_reconnects_after_power_cut_when_list_was_written_with_wrong_clock() {
         world.run_minutes(12);
 
         let restarts = world.restart_count() - restarts_before;
+        // Six validators normally need up to three restarts (see `power_cut_tests`). The wrong date may cost one more.
         assert!(restarts <= 4, "off by {error} ms: {restarts} restarts");
         assert_converged(&world);
         world.assert_restarted_one_at_a_time();
@@ -78,6 +79,7 @@ fn group_reconnects_after_power_cut_when_list_is_dated_in_future() {
     world.run_minutes(12);
 
     let restarts = world.restart_count() - restarts_before;
+    // No more than after any power cut of six validators.
     assert!(restarts <= 3, "{restarts} restarts");
     assert_converged(&world);
     let list_date = world.peer_lists().values().next().unwrap().version;

@@ -1,4 +1,4 @@
-//! The kubectl commands that a status can suggest to unblock a rollout (rule R14).
+//! The kubectl commands that a status can suggest to unblock a rollout (rule R14 in `docs/architecture.md`).
 //!
 //! The simulated user copies a command out of a status, as a real user would, which tests that the command works as
 //! printed. Only the command's syntax is parsed. The wording around it has no effect on the simulation.

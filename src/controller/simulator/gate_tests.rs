@@ -3,6 +3,9 @@
 //!
 //! Every network starts with the version `Good(0)`, and a rollout begins at validator 0. `assert_held_by` takes the
 //! name of a gate check: "witnesses" asks the quorum observers, and "labelled pods" waits for user-managed pods.
+//! `docs/architecture.md` lists the checks and the rules.
+//!
+//! A quorum is 3 of 4 validators, or 5 of 7. Tests use seven where the quorum alone would allow a second restart.
 
 use serde_json::json;
 
@@ -258,6 +261,7 @@ fn revert_reaches_slow_validator_while_it_still_looks_healthy() {
 
         world.assert_pods_running(Slow, 0);
         world.assert_rollout_finishes();
+        // The same validator restarted for the slow version and for the revert.
         world.assert_restart_count(2);
     }
 }
@@ -503,6 +507,7 @@ fn revert_repairs_network_halted_by_late_failure() {
     let mut world = Layout::ThreeNodes.world();
     world.set_version(FailsLate);
     world.settle();
+    // The second restart began before the first pod had failed.
     world.assert_pods_running(FailsLate, 2);
     world.assert_voter_count(0);
 

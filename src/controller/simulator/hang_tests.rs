@@ -1,4 +1,6 @@
 //! Tests on a simulated cluster that a hung stellar-core is restarted, unless that could hide a bad version.
+//!
+//! A list such as `[0, 1, 0]` is the number of restarts of each validator. Every network starts with `Good(0)`.
 
 use super::damage::StartFault;
 use super::events::{Event, Layout};
@@ -100,11 +102,13 @@ fn backoff_between_hang_restarts_survives_leader_change() {
 
     let restarts = world.host(0).restarts.windows(2);
     let minutes_between: Vec<_> = restarts.map(|pair| (pair[1] - pair[0]) / 60_000).collect();
+    // The backoff starts at 15 minutes, and doubles.
     assert_eq!(minutes_between, [15, 30]);
 }
 
 #[test]
 fn suggested_command_ends_hang_in_manual_and_never_modes() {
+    // In `Never` mode the command deletes the pod, which is no restart by the operator.
     for (mode, restarts) in [(RestartMode::Manual, [0, 1, 0]), (RestartMode::Never, [0, 0, 0])] {
         let mut world = Layout::ThreeNodes.world();
         world.name_case(&format!("{mode:?}"));
@@ -145,6 +149,7 @@ fn new_version_that_hangs_reaches_one_validator_and_can_be_reverted() {
             assert!(hang_message(&world, 0).contains("revert"), "{}", world.case);
 
             world.set_version(Good(0));
+            // Validator 0 restarted for the new version and for the revert.
             let validators = world.manifests.len();
             assert_recovers_with_restarts(&mut world, &[2, 0, 0, 0][..validators]);
         }

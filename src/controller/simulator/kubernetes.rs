@@ -2,6 +2,7 @@
 //! the eviction API.
 //!
 //! Each pod has an API object, a [`Process`] with its true state, and a *host* with the faults that outlive the pod.
+//! Rule numbers refer to the invariants in `docs/architecture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

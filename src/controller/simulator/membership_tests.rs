@@ -67,6 +67,7 @@ fn smaller_quorum_set_rolls_out_before_upgrade_from_same_commit() {
         }
 
         world.assert_rollout_finishes();
+        // One restart for the quorum set, and one for the upgrade. The last validator is deleted.
         assert_eq!(world.restarts_by_validator(), [2, 2, 2, 2, 0], "{}", world.case);
         world.assert_eviction_succeeds(0);
     }
@@ -109,6 +110,7 @@ fn upgrade_with_removal_from_four_waits_until_user_reverts_as_advised() {
 
     let message = world.assert_held_by("witnesses");
     assert!(message.contains("revert any pending change"), "{message}");
+    // The others have restarted only for the smaller set. It needs all three, so none can be spared for the upgrade.
     assert_eq!(world.restarts_by_validator(), [0, 1, 1, 1]);
 
     world.set_version(Good(0));
@@ -129,6 +131,7 @@ fn held_version_is_not_applied_during_slow_restart_for_peers() {
         world.set_version(Crashing);
         world.run_seconds(900);
 
+        // Of four remaining validators, one may try the bad version. Three need each other, so none may.
         world.assert_voter_count(3);
     }
 }

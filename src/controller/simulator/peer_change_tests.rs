@@ -1,4 +1,6 @@
 //! Tests which validators of a simulated group restart to reload their peers when members join, leave or move.
+//!
+//! When members join or leave, `RestartMode::Changed` restarts the others, and `Unlinked` only those that are cut off.
 
 use super::groups::{cross_namespace_cluster, idle_network, in_two_namespaces};
 use super::plan_checks::assert_converged;
@@ -104,6 +106,7 @@ fn restarts_are_not_repeated_while_kubelets_mount_outdated_list() {
     world.run_minutes(9);
 
     let restarts = world.restart_count() - restarts_before;
+    // At most one restart per validator, although each new pod loads the old list again.
     assert!(restarts <= 4, "{restarts} restarts");
 }
 

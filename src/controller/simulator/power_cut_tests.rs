@@ -1,6 +1,10 @@
 //! Tests how a simulated group reconnects after it loses pods, and how many restarts that takes.
 //!
 //! A power cut replaces all pods at once. Each new pod has a new address, but loads the old addresses of its peers.
+//! A restart links one validator with all others. Each member needs three links unless it votes, so a power cut takes
+//! at most three restarts. A validator votes once it reaches a majority of its group.
+//!
+//! When members join or leave, `RestartMode::Changed` restarts the others, and `Unlinked` only those that are cut off.
 
 use serde_json::json;
 

@@ -1,6 +1,7 @@
 //! Tests that written quorum sets decide which validators of a simulated network may restart.
 //!
-//! Every validator starts with the version `Good(0)`, and is identified by its index.
+//! Every validator starts with the version `Good(0)`, and is identified by its index. A broken validator gets a new
+//! template at once, because restarting it costs no vote.
 
 use std::collections::BTreeSet;
 
@@ -63,7 +64,7 @@ fn broken_validator_in_no_quorum_set_does_not_delay_rollout() {
     world.set_version(Good(1));
     let min_voters = min_voters_over_minutes(&mut world, 6);
 
-    assert_eq!(min_voters, 3);
+    assert_eq!(min_voters, 3, "the four trusted validators restart one at a time");
     assert_eq!(world.template_versions(), [Good(1); 5]);
     world.assert_voter_count(4);
     world.assert_restarted_one_at_a_time();

@@ -1,7 +1,7 @@
 //! Simulates a user who does what the status says.
 //!
-//! Rule R14 promises that the status of a halted network always names a way out. To check this, the simulator's search
-//! applies the result of [`World::remedy`] whenever an unhealthy world stops changing.
+//! Rule R14 in `docs/architecture.md` promises that the status of a halted network always names a way out. To check
+//! this, the search applies the result of [`World::remedy`] whenever an unhealthy world stops changing.
 //!
 //! Where a remedy appears only in a message, the user recognises it by its command, or by a constant shared with
 //! the operator. Rewording a message therefore does not change what the search covers.

@@ -21,6 +21,7 @@ fn node(name: &str, mut object: Value, patch: &Value) -> CompleteNode {
 }
 
 /// Returns validators whose generated quorum set contains all of them.
+/// The set needs 67 % of them, and validator `n` has the key `public_key(n)`.
 fn validators(count: u8, patch: &Value) -> Vec<StellarNode> {
     let keys: Vec<_> = (1..=count).map(public_key).collect();
     let set = json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": keys });
@@ -130,6 +131,8 @@ fn pod_template_changes_with_quorum_set_but_not_with_peers() {
     assert_ne!(template(&with_larger_set), template(&before));
 }
 
+/// Replacing a pod with a PVC causes an outage, so the old set of 3 of 4 stays while it works: every quorum of the new
+/// set must satisfy it, and no minority may. Any 4 of 5 include three old validators, but 5 of 7 may include only two.
 #[test]
 fn rpc_with_pvc_keeps_its_pod_while_old_quorum_set_still_works() {
     let with_pvc = |version: &str| {
@@ -140,12 +143,12 @@ fn rpc_with_pvc_keeps_its_pod_while_old_quorum_set_still_works() {
     let upgraded = with_pvc("27.1.0");
     let without_pvc = rpc(&json!({}));
 
-    for (case, old_node, new_node, group_size, set_size) in [
-        ("group grows to 5", &persistent, &persistent, 5, 4),
-        ("group shrinks to 3", &persistent, &persistent, 3, 4),
-        ("group grows to 7", &persistent, &persistent, 7, 7),
-        ("an upgrade replaces the pod anyway", &persistent, &upgraded, 5, 5),
-        ("no PVC", &without_pvc, &without_pvc, 5, 5),
+    for (case, old_node, new_node, group_size, set_size, keeps_pod) in [
+        ("group grows to 5", &persistent, &persistent, 5, 4, true),
+        ("group shrinks to 3", &persistent, &persistent, 3, 4, true),
+        ("group grows to 7", &persistent, &persistent, 7, 7, false),
+        ("upgrade replaces the pod", &persistent, &upgraded, 5, 5, false),
+        ("no PVC", &without_pvc, &without_pvc, 5, 5, false),
     ] {
         let before = build_with(old_node, &validators(4, &json!({})));
 
@@ -156,7 +159,7 @@ fn rpc_with_pvc_keeps_its_pod_while_old_quorum_set_still_works() {
         assert_eq!(config["QUORUM_SET"]["VALIDATORS"], json!(expected_keys), "{case}");
         let peers = config["PREFERRED_PEERS"].as_array().unwrap();
         assert_eq!(peers.len(), usize::from(group_size), "{case}");
-        assert_eq!(template(&after) == template(&before), set_size == 4, "{case}");
+        assert_eq!(template(&after) == template(&before), keeps_pod, "{case}");
     }
 }
 
@@ -171,6 +174,7 @@ fn user_supplied_quorum_set_overrides_that_of_the_group() {
     let config = captive_config(&build_with(&node, &validators(4, &json!({}))));
 
     assert_eq!(config["QUORUM_SET"]["VALIDATORS"], json!([public_key(9)]));
+    // The operator computes this setting for the group's set, so it might not fit the user's.
     assert_eq!(config.get("FAILURE_SAFETY"), None);
 }
 
@@ -204,7 +208,9 @@ fn horizon_inherits_testing_settings_unless_user_sets_the_variable() {
 
     let objects = build_with(&node("api", horizon.clone(), &json!({})), &group);
     assert_eq!(captive_config(&objects)["TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE"], true);
+    // Accelerated time shortens a checkpoint from 64 ledgers to 8.
     assert_eq!(env_values(&objects, "CHECKPOINT_FREQUENCY"), ["8"]);
+    // Whatever the testing settings, a Horizon that follows a group has no rate limit by default.
     assert_eq!(env_values(&objects, RATE_LIMIT), ["0"]);
     assert!(
         env_values(&objects, "HISTORY_RETENTION_COUNT").is_empty(),
@@ -217,6 +223,7 @@ fn horizon_inherits_testing_settings_unless_user_sets_the_variable() {
     assert_eq!(env_values(&objects, RATE_LIMIT), ["9"]);
 }
 
+/// Returns a group of validators that share the peer list `name`.
 fn on_list(name: &str, count: u8) -> Vec<StellarNode> {
     validators(
         count,
@@ -226,6 +233,7 @@ fn on_list(name: &str, count: u8) -> Vec<StellarNode> {
 
 #[test]
 fn consumer_follows_the_default_group_or_else_the_only_group() {
+    // Without `quorum`, the sets are the user's. The consumer then needs a simple majority (51 %) of the validators.
     let written_sets = validators(3, &json!({ "spec": { "validatorConfig": { "quorum": null } } }));
     let two_groups = [on_list("other", 3), validators(2, &json!({}))].concat();
 

@@ -172,6 +172,7 @@ fn deployment_has_replicas_of_spec_or_zero_when_suspended() {
 
         assert_eq!(objects.replicas, replicas, "{patch}");
         assert_eq!(objects.deployment["spec"]["replicas"], replicas, "{patch}");
+        // This is the part of the Deployment that the operator always keeps up to date.
         assert_eq!(
             objects.deployment_kept["spec"],
             json!({ "replicas": replicas }),
@@ -266,6 +267,7 @@ fn pvc_is_written_only_to_grow_or_to_change_its_owner() {
     assert_eq!(retained["metadata"]["ownerReferences"], json!([]));
     assert_eq!(retained["spec"]["resources"]["requests"]["storage"], "10Gi");
 
+    // A recreated StellarNode has a new UID, so the stored owner is out of date.
     let for_recreated_node = ClaimStep::of(&stored, &pvc("10Gi", "Delete"), "uid-2");
     assert_ne!(for_recreated_node, ClaimStep::None);
 }

@@ -23,6 +23,7 @@ impl World {
     pub(crate) fn observe(&self, caches: &Api) -> Observed {
         let mut observed = caches.observe(time(self.now + self.operator.skew));
         observed.snapshot.paused_namespaces.clone_from(&self.paused_namespaces);
+        // `--rollout-spacing`, shortened from its default of 128 ledgers.
         observed.spacing.ledgers = 10;
         observed.quorum_reports = Some(self.operator.quorum_reports.clone());
         observed.holder_ledgers = Some(self.operator.holder_ledgers.clone());
