@@ -96,7 +96,7 @@ async fn pod_that_read_damaged_list_is_reported_and_recovers_once_deleted() {
     scenario.operator.kill_now();
     scenario.take_step(Step::DamageList).await;
     wait_for("a pod to read the damaged list", DEFAULT_TIMEOUT, async || {
-        // The kubelet may still hand out the list from before.
+        // The kubelet may still hand out the intact list, so delete the pod until one reads the damaged list.
         match found_list_unreadable(&scenario.env, 4) {
             Some(true) => return Some(()),
             Some(false) => scenario.delete_pods(&[4]),
@@ -366,7 +366,7 @@ impl<'a> Scenario<'a> {
     }
 
     /// Runs the approval command of each change that waits for the user. Only a removed validator may cause such a wait
-    /// (invariants R17 and R18).
+    /// (docs/architecture.md: R17, the network keeps its quorum, and R18, a failed change spreads no further).
     fn approve_restarts_blocked_by_removed_validator(&self) {
         let members = self.model.members();
         if members.len() == self.joined.len() {

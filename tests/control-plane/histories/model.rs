@@ -10,6 +10,8 @@ use test_kit::{TestEnv, Validators};
 pub(crate) const MAX_VALIDATORS: usize = 6;
 /// The content of `peers.json` in a damaged list.
 const BROKEN_JSON: &str = "{";
+/// The restarts that each validator may have beyond those that its changes justify.
+const RESTART_TOLERANCE: usize = 1;
 
 /// The expected spec of a validator.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +44,7 @@ impl Model {
         }
     }
 
-    /// The current and future members.
+    /// The validators that exist and are not suspended, including those that have not started yet.
     pub(crate) fn members(&self) -> Vec<usize> {
         let active = self.specs.iter().filter(|(_, spec)| !spec.suspended);
         active.map(|(number, _)| *number).collect()
@@ -147,7 +149,7 @@ impl Model {
             "the operator took these validators down at once: {concurrent:?}\n{history}"
         );
         for (name, count) in &restarts {
-            let max = self.allowed_restarts[name] + 1;
+            let max = self.allowed_restarts[name] + RESTART_TOLERANCE;
             assert!(
                 *count <= max,
                 "{name} was restarted {count} times, expected at most {max}\n{history}"
@@ -250,6 +252,8 @@ fn operator_outages_exclude_only_pods_that_the_test_took_down() {
         pod: pod.to_owned(),
     };
 
+    // `manual("b1", 3)`: the test deletes pod b1 after the first three entries of `readiness`.
+    // `expected` has the restarts by validator, and then the largest set that was down at once.
     for (case, manual_outages, expected) in [
         ("no manual outage", vec![], r#"{"a": 2, "b": 1} {"a", "b"}"#),
         (

@@ -79,6 +79,7 @@ impl ExclusiveCluster {
         let all = self.cluster_scoped_objects();
         let policies = all.iter().filter(|name| name.starts_with("validatingadmissionpolicy."));
         let policies: Vec<&String> = policies.collect();
+        // The admission, one-pod, protect and scale policies of `manifests/base`.
         assert_eq!(policies.len(), 4, "{all:?}");
 
         for policy in policies {

@@ -242,5 +242,6 @@ fn publish_pushes_the_image_and_the_chart() {
     let chart = format!("oci://{}/stellar/charts/stellar-operator", registry.address);
     let arguments = ["template", "operator", &chart, "--version", VERSION, "--plain-http"];
     let rendered = parse_objects(&run("helm", arguments).expect_success("the chart"));
+    // The chart still names the image that it was built with, and not the registry that it was pushed to.
     assert_eq!(operator_container(&rendered)["image"], format!("{IMAGE}:{VERSION}"));
 }

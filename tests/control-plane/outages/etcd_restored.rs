@@ -11,6 +11,8 @@ use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, THREE, TestEnv, free_port, wait_f
 use crate::component::Component;
 use crate::fixtures::{start_four_validators, wait_for_control_plane, wait_for_log};
 
+const ANY_LOG_LEVEL: &str = "";
+
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").args([from, to]).status().expect("cp");
     assert!(copied.success(), "cannot copy {}", from.display());
@@ -104,7 +106,7 @@ async fn operator_exits_after_restore_and_restarts_no_validator() {
     env.wait_until_converged_within(&THREE, DEFAULT_TIMEOUT * 2).await;
 
     restore_etcd(&env, &backup).await;
-    wait_for_log(&env, "", "has an earlier state than before").await;
+    wait_for_log(&env, ANY_LOG_LEVEL, "has an earlier state than before").await;
     wait_for("both replicas to exit", DEFAULT_TIMEOUT, async || {
         replicas.iter_mut().all(|replica| !replica.is_alive()).then_some(())
     })

@@ -145,6 +145,7 @@ fn used_rights_equal_shipped_rights() {
         if ALWAYS_ALLOWED_RESOURCES.contains(&right.resource.as_str()) {
             continue;
         }
+        // Some tests remove rights or namespaces, so a refused call is only printed.
         if code == 403 {
             *refused.entry((right, namespace)).or_default() += 1;
             continue;

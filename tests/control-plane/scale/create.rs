@@ -19,8 +19,9 @@ const TRUSTED: usize = 4;
 
 /// Creates validators in groups of the same size. Each group has its own list.
 ///
-/// The trusted validators come first. A simulated pod can be Ready without the quorum of its written set. The operator
-/// would then assume that the network has begun, and start no further empty volume.
+/// The trusted validators come first, because a simulated pod can be Ready without the quorum of its written set. If
+/// another were Ready before them, the operator would assume that the network has begun, and give no start permit to
+/// further pods with empty volumes.
 pub(crate) async fn validators(env: &TestEnv, count: usize, groups: usize) {
     let validators = Validators::new(count);
     let template = template(&validators);

@@ -182,6 +182,7 @@ async fn list_calls_stay_bounded_among_many_unrelated_objects() {
 
     let table = String::from_utf8_lossy(&output.stdout);
     assert!(FOUR.iter().all(|name| table.contains(name)), "{output:?}");
+    // Lists are read in pages, so allow twice the calls for one namespace, plus one for every 50 unrelated releases.
     assert!(
         all_namespaces_lists <= 2 * own_namespace_lists + count / 50,
         "{all_namespaces_lists} list calls"

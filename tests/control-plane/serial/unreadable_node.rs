@@ -32,6 +32,7 @@ async fn store_unreadable_port(env: &TestEnv) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_node_is_reported_and_blocks_no_other_node() {
+    // With `--restart unlinked`, a validator that joins restarts no other, so any restart is a failure.
     let env = TestEnv::start("unreadable", Options::default().with("--restart", "unlinked")).await;
     let validators = Validators::new(4);
     env.apply(&validators.manifests(1..=3));

@@ -87,6 +87,7 @@ async fn rotation_under_load_fails_no_request() {
     let mut authorities = Vec::new();
     let mut handshakes = 0;
     let start = Instant::now();
+    // Continue until the CA has been replaced twice, and the served certificate four times.
     while authorities.len() < 3 || leaves.len() < 5 {
         assert!(
             start.elapsed() < Duration::from_secs(270),
@@ -213,6 +214,7 @@ async fn replica_is_not_ready_until_ca_bundle_is_written() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_becomes_ready_when_leader_uses_other_configuration() {
     let cluster = Cluster::new().await;
+    // This leader creates the certificate, but writes no `caBundle` into the configurations of the follower.
     let leader = Replica::start_leader_with_other_configuration(&cluster).await;
     let [address] = cluster.register_replicas().await;
 

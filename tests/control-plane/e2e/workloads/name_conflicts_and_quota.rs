@@ -9,6 +9,7 @@ use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, Proxy, RequestAction, TestEnv, Va
 use super::fixtures::set_quota;
 use crate::fixtures::{after_one_restart_each, assert_one_down_at_a_time, patch_spec, wait_for_reason};
 
+/// The operator watches no quota, and by default retries a blocked StellarNode only once a minute.
 fn options() -> Options {
     Options::default().with("--look-again", "1s")
 }

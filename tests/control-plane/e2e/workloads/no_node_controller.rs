@@ -14,7 +14,8 @@ const IDLE_TIME: Duration = Duration::from_secs(6);
 #[tokio::test(flavor = "multi_thread")]
 async fn discovery_works_and_nothing_is_built() {
     let mut env = TestEnv::start("no-controller", Options::default()).await;
-    // A set of seven has a quorum without the fourth and the fifth.
+    // The quorum set needs five of seven keys, so it can spare validators 4 and 5. Keys 6 and 7 have no StellarNode,
+    // and count as voting outside the cluster.
     let validators = Validators::new(7);
     env.create_stable_network(&validators, 4).await;
     env.kill_operator();

@@ -96,6 +96,7 @@ async fn missing_or_invalid_seed_is_reported_until_it_is_fixed() {
     env.apply(&seed_secret(labels::SEED_KEY, validators.seed(1)));
     env.wait_until_converged(&[NODE]).await;
     wait_for_no_condition(&env, NODE, "PodBlocked").await;
+    // A lasting problem is announced, but does not flood the node with Events.
     for reason in ["CreateContainerConfigError", "CrashLoopBackOff"] {
         let messages = env.events(NODE, reason);
         assert!((1..=3).contains(&messages.len()), "{reason}: {messages:#?}");
@@ -239,6 +240,7 @@ async fn pod_refused_by_a_quota_is_reported_until_the_quota_is_raised() {
 
     env.apply(&Validators::new(1).manifests([1]));
     let message = wait_until_blocked(&env, "PodRefused").await;
+    // `set_quota` names its quota `few`.
     assert!(message.contains("exceeded quota: few"), "{message}");
     env.wait_for_event(NODE, "PodRefused", "exceeded quota").await;
     assert!(peers_table(&env).contains("PodRefused"));

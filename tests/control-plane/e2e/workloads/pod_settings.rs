@@ -126,7 +126,7 @@ async fn settings_reach_the_pod_and_a_change_restarts_only_that_validator() {
     let pvc = env.get("persistentvolumeclaim/data-validator-1-0").expect("the PVC");
     assert_eq!(pvc["metadata"]["annotations"]["snapshot"], "daily");
 
-    // The connection string is only in this file.
+    // The database password appears only in the rendered config, and in no listed object or log line.
     let config = env.rendered_config("validator-1-0").expect("the rendered config");
     assert_eq!(config["DATABASE"].as_str(), Some(CORE_DATABASE));
     assert!(config.contains_key("PREFERRED_PEERS") && !config.contains_key("KNOWN_PEERS"));
@@ -137,7 +137,8 @@ async fn settings_reach_the_pod_and_a_change_restarts_only_that_validator() {
     // Nothing may happen in this time, so there is no condition to wait for.
     tokio::time::sleep(IDLE_TIME).await;
     let before = env.recorder().history().pod_counts();
-    // Fields that `StellarNodeSpec` lacks: discovery and the node controller must both see them.
+    // These fields were added after `StellarNodeSpec` was released, and are stored in a separate type. Discovery and
+    // the node controller must both see them.
     let mount = json!({ "name": "late", "mountPath": "/late" });
     let spec = json!({ "volumes": [{ "name": "late", "emptyDir": {} }], "volumeMounts": [mount] });
     patch_spec(&env, "validator-2", &spec);

@@ -30,6 +30,7 @@ async fn wait_for_replicas(env: &TestEnv, count: i32) {
 async fn horizon_is_scaled_by_editors_and_by_an_autoscaler() {
     let env = TestEnv::start("scale", Options::default()).await;
     env.apply(&plain_sample("horizon.yaml"));
+    // The sample asks for two replicas.
     wait_for_replicas(&env, 2).await;
 
     let editor = env.create_service_account("editor").display().to_string();

@@ -1,5 +1,8 @@
 //! A vote for a network upgrade (`validatorConfig.upgrades`) reaches a validator's pod without a restart, once every
 //! node supports the upgrade.
+//!
+//! A node supports protocols up to its major version, which is 26 for these validators. In an armed vote, `"time":0`
+//! means immediately.
 
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, TWO, TestEnv, Validators, wait_for};
@@ -83,6 +86,7 @@ async fn upgrade_vote_needs_no_restart_and_waits_for_an_outdated_rpc_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pod_of_an_earlier_release_restarts_once_to_arm_an_upgrade() {
+    // Disable restarts for peers, so that only the upgrade can cause a restart by the operator.
     let env = TestEnv::start("upgrades-earlier", Options::default().with("--restart", "never")).await;
     env.apply(&Validators::new(2).manifests([1, 2]));
     // Whether a validator's pod can arm upgrades; `None` until it votes.

@@ -64,7 +64,7 @@ async fn pvc_is_deleted_with_its_validator_only_if_the_policy_says_so() {
     wait_for_pvc_ownership(&env, "validator-3", true).await;
     wait_for_policy_in_status(&env, "validator-3", "Delete").await;
 
-    // The policy also applies to a node that is Degraded.
+    // The policy also applies to a node that is Degraded, here because its Service seems to have another owner.
     env.kubectl(&[
         "label",
         "service/validator-3-headless",

@@ -23,6 +23,7 @@ async fn create_validator() {
     try_run(secret, &seed).expect_success(secret);
     run_checked("kubectl apply --namespace stellar -f manifests/samples/validator.yaml");
 
+    // `peers` prints "yes" in the row of a Ready validator.
     wait_for("the validator to vote", DEFAULT_TIMEOUT, async || {
         run_checked("stellar-operator peers --namespace stellar")
             .contains("yes")
@@ -42,7 +43,7 @@ async fn assert_columns_of_kubectl_get() {
     let expected = ["NAME", "TYPE", "NETWORK", "READY", "STATUS", "PAUSED", "PEERS", "AGE"];
     assert_eq!(columns, expected);
     let row: Vec<&str> = nodes.lines().nth(1).expect("a row").split_whitespace().collect();
-    // The validator is not paused, so the cell under PAUSED is empty.
+    // The validator is not paused, so the cell under PAUSED is empty. As the only validator, it has 0 peers.
     assert_eq!(
         row[..6],
         ["sample-testnet", "Validator", "testnet", "True", "PodReady", "0"]
@@ -105,6 +106,7 @@ async fn restart_validator(deployed: &Deployed) {
     })
     .await;
 
+    // The placeholder `HASH` approves nothing. This only checks that the documented command is accepted.
     run_checked(
         "kubectl annotate stellarnode sample-testnet --namespace stellar --overwrite stellar.org/approve-restart=HASH",
     );

@@ -112,6 +112,7 @@ pub(super) fn printed_steps(shell: &Shell, directory: &str) -> Vec<String> {
     let text = shell
         .run_checked(&format!("cat {directory}/steps.txt"))
         .replace("--timeout=1h", "--timeout=2m");
+    // Blank lines separate the steps, and their commands are indented by five spaces.
     let commands = |step: &str| {
         step.lines()
             .filter_map(|line| line.strip_prefix("     "))

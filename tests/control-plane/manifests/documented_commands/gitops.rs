@@ -10,6 +10,12 @@ use crate::rendering::{Objects, of_kind, only_of_kind, parse_objects};
 
 /// A clone has only the committed files, which is all that Argo CD would see.
 const CLONE: &str = "rm -rf clone; git clone -q . clone";
+/// Five seeds and friendbot's config.
+const SECRETS_OF_FIVE_VALIDATORS: usize = 6;
+/// Four seeds, friendbot's config, Horizon's database and the credentials for the backup.
+const SECRETS_WITH_HORIZON_AND_BACKUP: usize = 7;
+/// The validator's seed and the credentials for its archive.
+const SECRETS_OF_ORGANISATION_CLUSTER: usize = 2;
 
 fn documented_commands(heading: &str) -> String {
     Section::read("docs/gitops.md", heading).block("kubectl")
@@ -70,7 +76,7 @@ fn validator_can_be_added_through_git_to_new_or_converted_network() {
     shell.run_checked(&documented_commands("# GitOps: Argo CD and Flux"));
     shell.run_checked(&documented_commands("## Change the network"));
     shell.run_checked(CLONE);
-    let synced = assert_secrets_stay_out_of_git(&shell, "my-network", 6);
+    let synced = assert_secrets_stay_out_of_git(&shell, "my-network", SECRETS_OF_FIVE_VALIDATORS);
     assert_annotated_against_pruning(&synced);
     shell.run_checked("stellar-operator check --strict -k clone/my-network; kubectl apply -k clone/my-network");
     shell.run_checked("kubectl get stellarnode/validator-5 secret/validator-5-seed --namespace stellar");
@@ -85,10 +91,12 @@ fn validator_can_be_added_through_git_to_new_or_converted_network() {
     // An existing network is converted to GitOps, and gets a fifth validator.
     let shell = shell_in_new_repository();
     shell.run_checked("stellar-operator init my-network --name b; kubectl apply -k my-network");
+    // The conversion prints only the output of `kubectl diff`, which must be empty.
     assert_eq!(shell.run_checked(&documented_commands("## Convert a directory")), "");
     shell.run_checked(&documented_commands("## Change the network"));
     shell.run_checked(CLONE);
-    let synced = assert_secrets_stay_out_of_git(&shell, "my-network", 6);
+    let synced = assert_secrets_stay_out_of_git(&shell, "my-network", SECRETS_OF_FIVE_VALIDATORS);
+    // The page leaves it to the user to add these annotations after a conversion.
     assert_not_annotated_against_pruning(&synced);
 }
 
@@ -104,10 +112,10 @@ fn init_keeps_secrets_out_of_git_for_throwaway_and_organisation() {
     );
     shell.run_checked(CLONE);
 
-    let throwaway = assert_secrets_stay_out_of_git(&shell, "network", 7);
+    let throwaway = assert_secrets_stay_out_of_git(&shell, "network", SECRETS_WITH_HORIZON_AND_BACKUP);
     assert_not_annotated_against_pruning(&throwaway);
 
-    let second_cluster = assert_secrets_stay_out_of_git(&shell, "org/cluster-2", 2);
+    let second_cluster = assert_secrets_stay_out_of_git(&shell, "org/cluster-2", SECRETS_OF_ORGANISATION_CLUSTER);
     assert_annotated_against_pruning(&second_cluster);
     assert_eq!(
         only_of_kind(&second_cluster, "StellarNode")["spec"]["validatorConfig"]["seedSecretRef"],

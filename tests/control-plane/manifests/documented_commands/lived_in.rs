@@ -68,7 +68,7 @@ impl User {
     }
 
     fn add_argo_health_script(&mut self) {
-        // Earlier releases documented this.
+        // Earlier releases documented this command. It may fail, but must change nothing.
         self.try_run("kubectl apply --server-side --field-manager=stellar-health -k manifests/gitops");
 
         // The current command adds one key to Argo CD's settings, and must change nothing else.

@@ -88,6 +88,7 @@ async fn make_up_starts_a_voting_network_and_make_down_removes_it() {
     })
     .await;
 
+    // The control plane alone has several processes. Finding them shows that the final count of 0 means something.
     assert!(playground.process_count() > 5);
     playground.run_checked("make down");
     assert!(!playground.0.exists());

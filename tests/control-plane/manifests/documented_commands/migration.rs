@@ -71,6 +71,7 @@ fn assert_documented_labels_select_both_webhooks() {
     let admitted = try_run(dry_run, &user_stateful_set("other", 11625).to_string()).expect_success(dry_run);
     assert!(admitted.contains("name: KNOWN_PEERS"), "{admitted}");
 
+    // 11626 is stellar-core's HTTP port, so it cannot be the peer port.
     let refused = try_run(dry_run, &user_stateful_set("other", 11626).to_string());
     assert!(
         !refused.success && refused.stderr.contains("HTTP port"),
@@ -274,7 +275,7 @@ async fn migration_from_other_operator_keeps_volume_passphrase_and_database() {
     let deployed = migration_section("## 3. Install the operator").install_operator(cluster);
     assert_eq!(run_checked(get_identities), before);
 
-    // Run the steps that `import` printed.
+    // Run the steps that `import` printed. The command in section 2 of the page wrote them to the directory `moved`.
     let [check, keep, stop, bind, start, wait] = &printed_steps(&shell, "moved")[..] else {
         panic!("expected six steps")
     };

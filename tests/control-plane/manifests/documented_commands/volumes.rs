@@ -64,7 +64,7 @@ async fn validator_imported_from_sdf_chart_keeps_its_volume() {
     install_old_release(&deployed, &shell).await;
     let volume = volume_of(OLD_PVC);
 
-    // `import` prints what the page shows.
+    // `import` writes to the directory `moved`, and prints what the page shows.
     let page = Section::read("docs/migration.md", "## 4. Import");
     let output = shell.run_checked(&page.block("helm get").replace("RELEASE", "old"));
     assert!(
@@ -120,6 +120,7 @@ async fn new_validator_uses_a_manually_rebound_volume() {
         &plain_sample("validator.yaml"),
     )
     .expect_success("the validator");
+    // `peers` prints "yes" in the row of a Ready validator.
     wait_for("the new validator to vote", DEFAULT_TIMEOUT, async || {
         run_checked("stellar-operator peers --namespace stellar")
             .contains("yes")
@@ -128,7 +129,7 @@ async fn new_validator_uses_a_manually_rebound_volume() {
     .await;
     assert_eq!(volume_of("data-validator-1-0"), volume);
 
-    // The sample Service for outside peers routes to the new validator.
+    // While a validator runs, also check that the sample Service for outside peers routes to it.
     run_checked("kubectl apply --namespace stellar -f manifests/samples/outside.yaml");
     let service = run_checked("kubectl get service sample-validator-1-outside --namespace stellar");
     assert!(service.contains("11625"), "{service}");

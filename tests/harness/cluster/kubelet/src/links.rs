@@ -1,11 +1,14 @@
 //! Computes which validators are connected, so that a simulated one votes only if a real one would.
 //!
-//! A validator dials the addresses that its rendered config and its peer database had at its start. If its pod says so
-//! (`stellar.org/dials-peers`), it also dials every member of its list while it runs. It is connected to each validator
-//! that it dials or that dials it, as long as both pods live. It starts to vote once it reaches, over serving pods,
-//! most pods of its network and list that have rendered their config, itself included, and these contain a quorum of
-//! its set. It stops some time after that quorum is gone. A key that it has never reached, and that no StellarNode of
-//! its group has, votes outside of the cluster: a test may create fewer validators than a set names.
+//! A pod *serves* while all its containers are ready. A validator dials the addresses that its rendered config and its
+//! peer database had at its start. With `stellar.org/dials-peers`, it also dials every member of its list while it
+//! runs. It is connected to each validator that it dials or that dials it, as long as both pods live.
+//!
+//! A validator starts to vote once it reaches, over serving pods, most pods of its group that have rendered their
+//! config, itself included, and these contain a quorum of its set. It stops some time after that quorum is gone.
+//!
+//! A key that it has never reached, and that no StellarNode of its group has, votes outside of the cluster: a test may
+//! create fewer validators than a set names.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -87,6 +90,7 @@ struct State {
     nodes: BTreeMap<Arc<str>, Node>,
     /// The peer database of each validator: the last address at which it was connected to each peer.
     databases: HashMap<PodKey, HashMap<PodKey, Arc<str>>>,
+    /// The uids of the pods that may vote, as [`CONNECTED_CONDITION`] reports.
     connected: BTreeSet<Arc<str>>,
     /// The public keys that each validator has ever reached, or had as neighbours.
     reached: HashMap<PodKey, HashSet<String>>,
@@ -178,6 +182,7 @@ impl State {
                     .filter_map(|(_, node)| node.public_key.clone())
                     .collect()
             };
+            // A known key votes only if its pod is in this partition. Every other key votes outside the cluster.
             let mut known = keys(&partition);
             known.extend(
                 partition
@@ -191,6 +196,7 @@ impl State {
                 self.reached.insert(Arc::clone(&node.key), known.clone());
             }
 
+            // A pod without a quorum does not vote, which may cost others their quorum.
             loop {
                 let present = keys(&partition);
                 let absent: HashSet<&str> = known.difference(&present).map(String::as_str).collect();
@@ -449,7 +455,7 @@ mod tests {
             let connected_per_start = ["a", "b", "c"].map(|name| {
                 let set = QuorumSet::from_toml(&r#"VALIDATORS=["a", "b", "c", "d"]"#.parse().unwrap());
                 let mut validator = node(name, &["a"]);
-                // The pod of an early release compares no ledgers, and its vote counts too.
+                // In all cases but the last, `b` has no set, like the pod of an early release. Its vote still counts.
                 validator.quorum_set = (name != "b" || needed_pods == 3).then_some(set);
                 validator.neighbours = neighbours.split(' ').map(str::to_owned).collect();
                 state.nodes.insert(name.into(), validator);
@@ -457,6 +463,7 @@ mod tests {
                 newly_connected(&mut state).len()
             });
 
+            // No pod votes until the last needed one serves, and then all of them do.
             let too_early = &connected_per_start[..needed_pods - 1];
             assert!(too_early.iter().all(|count| *count == 0), "{case}");
             assert_eq!(connected_per_start[needed_pods - 1], needed_pods, "{case}");
@@ -480,7 +487,7 @@ mod tests {
         state.connect("d");
         state.connect("e");
         assert_eq!(newly_connected(&mut state), [""; 0], "d and e are two of five");
-        assert_eq!(state.databases[&state.nodes["b"].key].len(), 2);
+        assert_eq!(state.databases[&state.nodes["b"].key].len(), 2, "b remembers a and c");
 
         state.disconnect("b");
         state.nodes.remove("b");
