@@ -1,5 +1,7 @@
 //! Tests of the README's promises on a real control plane: a folder for each feature, a file for each promise, and a
 //! namespace for each test.
+//!
+//! Pods are simulated. tests/harness/cluster/README.md lists the `test.stellar.org/` annotations that control them.
 
 #![allow(
     clippy::unwrap_used,

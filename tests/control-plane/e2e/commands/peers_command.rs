@@ -182,6 +182,7 @@ async fn watch_shows_suspension(env: &TestEnv, viewer: &Viewer) -> bool {
     let child = viewer.command(&["--watch"]).stdout(Stdio::piped()).spawn();
     let mut watch = KillOnDrop(child.expect("the command runs"));
     let mut lines = BufReader::new(watch.0.stdout.take().expect("piped output")).lines();
+    // The header, and a row for each of the four validators.
     let first: Vec<String> = lines.by_ref().take(5).map(|line| line.expect("a line")).collect();
     assert!(
         first[0].starts_with("TIME") && first[4].contains("validator-4"),

@@ -34,7 +34,8 @@ fn start_fake_health_sidecar() -> u16 {
 async fn live_flag_shows_sidecar_metrics_and_reports_unreachable_pods() {
     let mut env = TestEnv::start("peers-live", Options::default()).await;
     env.create_stable_network(&Validators::new(2), 2).await;
-    // The API server proxies to no pod on loopback. With another address, no operator may ask the pod.
+    // The API server refuses to proxy to a loopback address, so the pod gets another one. The operator is stopped
+    // first, so that it never dials that address.
     env.kill_operator();
     let pod_status = r#"{"status":{"podIP":"192.0.2.1","podIPs":[{"ip":"192.0.2.1"}]}}"#;
     env.kubectl(&[
@@ -73,7 +74,7 @@ async fn live_flag_shows_sidecar_metrics_and_reports_unreachable_pods() {
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).expect("a JSON list");
     let expected = json!({ "state": "Synced", "connected": 1, "others": 1, "ledger": 81, "ledgerAge": 3 });
     assert_eq!(rows[0]["live"], expected, "{errors}");
-    assert!(!errors.contains("kube_client"), "{errors}");
+    assert!(!errors.contains("kube_client"), "a library logged to stderr: {errors}");
     assert!(
         rows[1]["live"].is_null() && errors.contains("validator-2-0 could not be queried"),
         "{errors}"

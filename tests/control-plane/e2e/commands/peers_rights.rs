@@ -40,6 +40,7 @@ async fn view_role_is_enough_and_missing_rights_are_named() {
         output.success.then_some(output)
     })
     .await;
+    // Each of the two validators has loaded its one peer.
     assert_eq!(output.stdout.matches("1/1").count(), 2, "{output:?}");
     assert_eq!(output.stderr, "");
     let dry_run = run_peers(&viewer, &["--dry-run"]);

@@ -70,6 +70,7 @@ async fn peers_agrees_with_the_operator_and_selects_by_name_or_label() {
         Some(run_peers(&env, &["--check"])).filter(|output| output.code == Some(0))
     })
     .await;
+    // The table shows `older` for a pod with an older list, and DNS names of headless Services as addresses.
     assert_eq!(output.stderr, "", "{}", output.stdout);
     assert!(
         output.stdout.contains("older") && output.stdout.contains("-headless."),
@@ -77,7 +78,7 @@ async fn peers_agrees_with_the_operator_and_selects_by_name_or_label() {
         output.stdout
     );
 
-    // A flag overrides the setting of the operator.
+    // A flag overrides the setting of the operator. `--check` exits with 1 while a restart is pending.
     let overridden = statuses_from_command(&env, &["--restart", "changed"]);
     assert!(
         overridden.iter().any(|(status, _)| status == "RestartPending"),
@@ -103,6 +104,7 @@ async fn peers_agrees_with_the_operator_and_selects_by_name_or_label() {
     assert_eq!(selected_names(&["-l", "team=a"]), ["validator-2"]);
     assert_eq!(selected_names(&["-l", "team!=a"]), ["validator-1", "validator-3"]);
 
+    // validator-9 does not exist, so the check cannot be made: exit code 2.
     let output = run_peers(&env, &["validator-9", "validator-1", "--check"]);
     assert!(
         output.code == Some(2) && output.stderr.contains("validator-9"),
@@ -118,6 +120,7 @@ async fn peers_agrees_with_the_operator_and_selects_by_name_or_label() {
         output.stderr
     );
 
+    // A malformed selector.
     let output = run_peers(&env, &["-l", "team in"]);
     assert!(
         output.code == Some(1) && output.stderr.contains("--selector"),

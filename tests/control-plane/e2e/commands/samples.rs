@@ -23,7 +23,10 @@ fn run(env: &TestEnv, command: &[&str]) -> String {
 fn assert_commands_work(env: &TestEnv, validator: &str) {
     assert!(run(env, &["peers"]).contains(validator));
     assert!(run(env, &["peers", "-o", "json"]).contains(validator));
-    assert!(!run(env, &["peers", "quorum"]).contains("set of 0"));
+    assert!(
+        !run(env, &["peers", "quorum"]).contains("set of 0"),
+        "an empty quorum set"
+    );
     let config: toml::Table = run(env, &["config", validator]).parse().expect("TOML");
     assert!(config.contains_key("QUORUM_SET") || config.contains_key("VALIDATORS"));
     assert!(run(env, &["restart", validator]).contains("restarts once"));
@@ -89,6 +92,7 @@ async fn commands_work_on_the_testnet_and_mainnet_samples() {
 async fn documented_upgrade_of_an_old_sample_changes_no_object() {
     let env = TestEnv::start("samples-earlier", Options::default()).await;
     let in_test_namespace = |text: &str| text.replace("namespace: stellar", &format!("namespace: {}", env.namespace()));
+    // The sample as it was shipped at commit 32efd4c.
     env.apply(&in_test_namespace(include_str!(
         "../../../data/private-network-32efd4c.yaml"
     )));

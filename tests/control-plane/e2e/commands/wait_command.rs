@@ -24,6 +24,7 @@ async fn wait_succeeds_for_a_new_network_and_fails_after_a_fork() {
     let path = directory.path().to_str().unwrap();
     let (succeeded, printed) = run(&env, &["init", path, "--throwaway"]);
     assert!(succeeded, "{printed}");
+    // This annotation makes each simulated pod run the real `health` sidecar.
     let shared = directory.path().join("every-validator.yaml");
     let text = fs::read_to_string(&shared).unwrap();
     let with_sidecar = "podAnnotations: { test.stellar.org/sidecar: 'true',";

@@ -11,6 +11,7 @@ use crate::fixtures::{after_one_restart_each, assert_one_down_at_a_time};
 async fn assert_operator_survives_outage(name: &str, fault: RequestAction, duration: Duration) {
     let env = TestEnv::without_operator(name).await;
     let proxy = Proxy::start(env.cluster()).await;
+    // The outage outlasts this Lease, so the operator also has to become the leader again.
     let options = Options::default().with("--lease-duration", "5s");
     let mut operator = env.ready_replica_behind(&options, &proxy).await;
     env.create_stable_network(&Validators::new(4), 4).await;

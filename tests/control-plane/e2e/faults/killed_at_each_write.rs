@@ -96,6 +96,7 @@ impl Rollout {
     /// The rollout needs more writes than this number.
     fn min_kills(self) -> usize {
         match self {
+            // The list, and for each of three restarts the slot, the template and the release of the slot.
             Self::NewMember => 10,
             // The slot, the base config, the template, the list and its record, the release of the slot.
             Self::NewSpec => 5,

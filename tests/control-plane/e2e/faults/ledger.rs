@@ -133,7 +133,7 @@ async fn assert_starts_without_restarts(env: &TestEnv) {
     assert_eq!(env.last_restarts(&FOUR).into_values().flatten().count(), 0);
 }
 
-/// The uids of the validators' pods that wait in `await-ledger`.
+/// The uids of the validators' pods that still wait for a start permit, the annotation `stellar.org/start`.
 fn waiting_pods(env: &TestEnv, names: &[&str]) -> Vec<Value> {
     let pods = names.iter().filter_map(|name| env.get(&format!("pod/{name}-0")));
     let waiting = pods.filter(|pod| pod["metadata"]["annotations"]["stellar.org/start"].is_null());
@@ -375,6 +375,7 @@ async fn recovery_across_two_namespaces_needs_a_confirmation_in_each() {
 /// Replaces a validator's PVC with a new one that has the old content at this ledger, as restoring a snapshot does.
 async fn restore_snapshot(env: &TestEnv, name: &str, ledger_number: u64) {
     wait_until_stopped(env.namespace(), name).await;
+    // A snapshot includes this file, which records that the operator has verified the volume.
     let marker = std::fs::read(ledger_file(env, name).with_file_name(".ledger-compared")).unwrap();
     let pvc = format!("persistentvolumeclaim/data-{name}-0");
     let mut spec = env.get(&pvc).unwrap()["spec"].take();
@@ -549,6 +550,7 @@ async fn network_announces_a_halt_and_recovers_when_one_seed_changes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_network_does_not_start_over_an_archive_that_has_ledgers() {
     let (env, validators) = start_operator("archive-ahead").await;
+    // Gives validator-4 an external archive, in which its simulated pod finds `checkpoint` as the last one.
     let set_archive = |path: &str, checkpoint: &str| {
         let commands =
             json!({ "get": format!("aws s3 cp {path}/{{0}} {{1}}"), "put": format!("aws s3 cp {{0}} {path}/{{1}}") });
@@ -558,6 +560,7 @@ async fn new_network_does_not_start_over_an_archive_that_has_ledgers() {
         });
         patch_spec(&env, "validator-4", &spec);
     };
+    // The validators are created suspended, so that none starts before the archive is set.
     env.apply(&generated_quorum_manifests(&validators, 1..=4).replace(r#""spec":{"#, r#""spec":{"suspended":true,"#));
 
     // The archive ends at ledger 127, and all volumes are empty. Even a confirmation starts nothing.

@@ -9,6 +9,9 @@ use test_kit::{Options, PodLoss};
 
 /// Longer than every wait of the operator in these tests, `--restart-fuse` included.
 const IDLE_TIME: Duration = Duration::from_secs(14);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+/// New pods read the peer list as it was this many seconds ago. `--propagation` is set to twice that.
+const KUBELET_DELAY_SECONDS: &str = "3";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn losing_all_six_pods_costs_at_most_three_restarts_with_slow_kubelets() {
@@ -18,11 +21,12 @@ async fn losing_all_six_pods_costs_at_most_three_restarts_with_slow_kubelets() {
     let loss = PodLoss {
         lost: 6,
         dials_peers: false,
-        read_late: Some("3"),
+        read_late: Some(KUBELET_DELAY_SECONDS),
         calm: IDLE_TIME,
-        patience: Duration::from_secs(120),
+        patience: CONNECT_TIMEOUT,
     };
 
+    // The new pods load only old addresses, so at least one has to restart.
     loss.assert_restart_count("power-cut-late", options, 1..=3).await;
 }
 
@@ -31,9 +35,9 @@ async fn losing_all_six_pods_costs_no_restart_if_they_dial_their_peers() {
     let loss = PodLoss {
         lost: 6,
         dials_peers: true,
-        read_late: Some("3"),
+        read_late: Some(KUBELET_DELAY_SECONDS),
         calm: IDLE_TIME,
-        patience: Duration::from_secs(120),
+        patience: CONNECT_TIMEOUT,
     };
     let options = Options::default().with("--restart", "live").with("--propagation", "6s");
 

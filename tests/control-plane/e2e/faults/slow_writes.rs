@@ -35,8 +35,8 @@ async fn unanswered_event_writes_do_not_delay_the_list() {
         }
     });
 
-    // Each repair sends an Event to each member. If the next repair waited for that, the operator would give up an
-    // Event between any two repairs. A busy machine may need several edits until two are repaired in that time.
+    // Each repair of the list sends Events. If repairs waited for them, the log would have `not_sent` between any two
+    // repairs. So edit the list until it has two repairs in a row, which may take a while on a busy machine.
     let not_sent = "Event not sent";
     wait_for("two repairs while Events are in flight", DEFAULT_TIMEOUT, async || {
         let edit = json!({ "data": { "KNOWN_PEERS": "192.0.2.1:11625" } });

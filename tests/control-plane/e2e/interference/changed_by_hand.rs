@@ -7,7 +7,7 @@ use serde_json::json;
 use test_kit::{Options, TestEnv, Validators, wait_for};
 
 use super::fixtures::{
-    Outages, ROLLOUT_TIMEOUT, add_outages, create_four_connected, unlinked_mode, wait_for_condition,
+    Outages, ROLLOUT_TIMEOUT, add_outages, create_four_connected, restart_only_if_unlinked, wait_for_condition,
 };
 use crate::fixtures::{assert_one_down_at_a_time, find_condition, pod_template};
 
@@ -41,7 +41,11 @@ async fn wait_for_outages(env: &TestEnv, expected: &Outages) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn edited_template_is_reported_and_reverted_in_a_restart_slot() {
-    let env = TestEnv::start("changed-by-hand", unlinked_mode().with("--restart-fuse", "2s")).await;
+    let env = TestEnv::start(
+        "changed-by-hand",
+        restart_only_if_unlinked().with("--restart-fuse", "2s"),
+    )
+    .await;
     let outages = create_four_connected(&env, &Validators::new(4)).await;
     let original_image = template_image(&env, "validator-1");
 
@@ -82,7 +86,7 @@ async fn edited_template_is_reported_and_reverted_in_a_restart_slot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requested_restart_happens_once_and_one_validator_at_a_time() {
-    let mut env = TestEnv::start("restart-requested", unlinked_mode()).await;
+    let mut env = TestEnv::start("restart-requested", restart_only_if_unlinked()).await;
     let outages = create_four_connected(&env, &Validators::new(4)).await;
 
     let requested = ["validator-1", "validator-2"];
@@ -94,7 +98,7 @@ async fn requested_restart_happens_once_and_one_validator_at_a_time() {
 
     // Neither a new operator nor removing the annotation causes another restart; a new value does.
     env.kill_operator();
-    let _next = env.ready_replica(&unlinked_mode()).await;
+    let _next = env.ready_replica(&restart_only_if_unlinked()).await;
     annotate(&env, "validator-1", "stellar.org/restart-");
     let restart = Command::new(test_kit::operator_binary())
         .args(["restart", "validator-2", "--namespace", env.namespace()])

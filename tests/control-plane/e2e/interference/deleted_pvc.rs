@@ -3,13 +3,13 @@
 use test_kit::{TestEnv, Validators};
 
 use super::fixtures::{
-    create_four_connected, set_new_version, unlinked_mode, wait_for_condition, wait_for_new_version,
+    create_four_connected, restart_only_if_unlinked, set_new_version, wait_for_condition, wait_for_new_version,
 };
 use crate::fixtures::wait_for_no_condition;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pod_with_deleted_pvc_is_kept_from_rollouts_and_evictions() {
-    let env = TestEnv::start("deleted-pvc", unlinked_mode()).await;
+    let env = TestEnv::start("deleted-pvc", restart_only_if_unlinked()).await;
     create_four_connected(&env, &Validators::new(4)).await;
     let pod_uid = || env.get("pod/validator-1-0").expect("the pod")["metadata"]["uid"].clone();
     let original_uid = pod_uid();
@@ -36,6 +36,7 @@ async fn pod_with_deleted_pvc_is_kept_from_rollouts_and_evictions() {
         "is being deleted",
     )
     .await;
+    // The budget requires all four pods, and so forbids every eviction.
     let budget = env.get("poddisruptionbudget/stellar-peers").expect("the budget");
     assert_eq!(budget["spec"]["minAvailable"], 4);
     assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], "IfHealthyBudget");

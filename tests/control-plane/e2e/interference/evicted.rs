@@ -4,12 +4,12 @@
 use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, FOUR, TWO, TestEnv, Validators, wait_for};
 
-use super::fixtures::{add_outages, create_four_connected, unlinked_mode, wait_until_four_connected};
+use super::fixtures::{add_outages, create_four_connected, restart_only_if_unlinked, wait_until_four_connected};
 use super::peers_list::PeerListRecorder;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn list_follows_evicted_pods_and_no_validator_is_restarted() {
-    let env = TestEnv::start("evicted", unlinked_mode()).await;
+    let env = TestEnv::start("evicted", restart_only_if_unlinked()).await;
     let outages = create_four_connected(&env, &Validators::new(4)).await;
     let restarts = env.last_restarts(&FOUR);
     let list = PeerListRecorder::start(&env).await;

@@ -21,7 +21,7 @@ pub(super) fn validators_with_two_to_spare() -> Validators {
 }
 
 /// The mode recommended for production: joins and leaves cost no restart, so a new network is soon stable.
-pub(super) fn unlinked_mode() -> Options {
+pub(super) fn restart_only_if_unlinked() -> Options {
     Options::default().with("--restart", "unlinked")
 }
 
@@ -37,7 +37,7 @@ pub(super) async fn create_four_converged(env: &TestEnv, validators: &Validators
     env.recorder().history().outage_counts()
 }
 
-/// Creates four voting validators for an operator in [`unlinked_mode`]. Returns their outages so far.
+/// Creates four voting validators for an operator with [`restart_only_if_unlinked`]. Returns their outages so far.
 pub(super) async fn create_four_connected(env: &TestEnv, validators: &Validators) -> Outages {
     env.apply(&validators.manifests(1..=4));
     wait_until_four_connected(env).await;

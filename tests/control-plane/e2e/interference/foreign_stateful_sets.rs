@@ -58,6 +58,7 @@ async fn foreign_stateful_sets_are_reported_and_delay_no_other_validator() {
         chart_stateful_set("validator-4", &on_delete),
         chart_stateful_set("validator-5", &partition),
         handed_over(chart_stateful_set("validator-6", &on_delete)),
+        // This strategy is fine, but a StatefulSet without a claim template `data` cannot be updated in place.
         handed_over(chart_stateful_set("validator-7", &json!({ "type": "RollingUpdate" }))),
     ] {
         env.apply(&set.to_string());

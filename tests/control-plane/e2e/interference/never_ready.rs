@@ -7,8 +7,8 @@ use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, FIVE, FOUR, Options, TestEnv, Validators, wait_for};
 
 use super::fixtures::{
-    add_outages, create_four_connected, create_four_converged, has_new_version, set_new_version, slot_holder,
-    unlinked_mode, validators_with_two_to_spare, wait_for_condition, wait_for_new_version,
+    add_outages, create_four_connected, create_four_converged, has_new_version, restart_only_if_unlinked,
+    set_new_version, slot_holder, validators_with_two_to_spare, wait_for_condition, wait_for_new_version,
 };
 use super::peers_list::PeerListRecorder;
 use crate::fixtures::{assert_one_down_at_a_time, assert_one_down_at_a_time_except, merge_patch, patch_spec};
@@ -22,7 +22,7 @@ async fn never_ready_validator_delays_others_only_while_it_holds_a_slot() {
         .with("--join-wait", "2s")
         .with("--rollout-deadline", "5s");
     let env = TestEnv::start("never-ready", options).await;
-    // Quorum sets that need the newcomer would block a new version (rule R17).
+    // Quorum sets that need the newcomer would block a new version (R17 in docs/architecture.md).
     let validators = validators_with_two_to_spare();
     let outages = create_four_converged(&env, &validators).await;
     let list = PeerListRecorder::start(&env).await;
@@ -77,7 +77,7 @@ async fn stop_voting(env: &TestEnv, name: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn others_wait_and_say_why_while_one_validator_is_down() {
-    let env = TestEnv::start("down-for-good", unlinked_mode()).await;
+    let env = TestEnv::start("down-for-good", restart_only_if_unlinked()).await;
     let outages = create_four_connected(&env, &Validators::new(4)).await;
     let list = PeerListRecorder::start(&env).await;
     stop_voting(&env, "validator-2").await;
@@ -123,7 +123,7 @@ async fn others_wait_and_say_why_while_one_validator_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn others_restart_while_one_is_down_when_two_slots_are_allowed() {
     // The quorum sets cannot spare two validators, so the guard would block the restarts.
-    let options = unlinked_mode()
+    let options = restart_only_if_unlinked()
         .with("--max-unavailable", "2")
         .with("--quorum-guard", "off");
     let env = TestEnv::start("down-beside", options).await;

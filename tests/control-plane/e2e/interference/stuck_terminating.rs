@@ -5,7 +5,7 @@ use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, FOUR, TestEnv, Validators, wait_for};
 
 use super::fixtures::{
-    add_outages, has_new_version, set_new_version, slot_holder, unlinked_mode, wait_for_condition,
+    add_outages, has_new_version, restart_only_if_unlinked, set_new_version, slot_holder, wait_for_condition,
     wait_for_new_version, wait_until_four_connected,
 };
 use super::peers_list::PeerListRecorder;
@@ -31,7 +31,11 @@ fn two_networks() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stuck_pod_stalls_its_network_while_another_network_continues() {
-    let env = TestEnv::start("stuck-terminating", unlinked_mode().with("--rollout-deadline", "5s")).await;
+    let env = TestEnv::start(
+        "stuck-terminating",
+        restart_only_if_unlinked().with("--rollout-deadline", "5s"),
+    )
+    .await;
     env.apply(&two_networks());
     wait_until_four_connected(&env).await;
     wait_until_voting(&env, &OTHER_NETWORK).await;

@@ -2,13 +2,15 @@
 //! validators get their restart slots.
 
 use serde_json::{Value, json};
-use test_kit::{DEFAULT_TIMEOUT, FOUR, TWO, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, TestEnv, Validators, wait_for};
 
 use super::fixtures::{
-    add_outages, create_four_connected, has_new_version, set_new_version, slot_holder, unlinked_mode,
+    add_outages, create_four_connected, has_new_version, restart_only_if_unlinked, set_new_version, slot_holder,
     wait_for_condition, wait_for_new_version,
 };
 use crate::fixtures::{StuckPod, assert_one_down_at_a_time};
+
+const BLOCKED: [&str; 2] = ["validator-1", "validator-2"];
 
 fn set_strategy(env: &TestEnv, name: &str, strategy: &Value) {
     // Replace the whole strategy: a merge would keep fields that another type does not allow.
@@ -19,7 +21,7 @@ fn set_strategy(env: &TestEnv, name: &str, strategy: &Value) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn on_delete_or_partition_blocks_only_that_validator_until_removed() {
-    let env = TestEnv::start("left-to-person", unlinked_mode()).await;
+    let env = TestEnv::start("left-to-person", restart_only_if_unlinked()).await;
     let outages = create_four_connected(&env, &Validators::new(4)).await;
     set_strategy(&env, "validator-1", &json!({ "type": "OnDelete" }));
     set_strategy(
@@ -30,14 +32,14 @@ async fn on_delete_or_partition_blocks_only_that_validator_until_removed() {
 
     set_new_version(&env, &FOUR);
     wait_for_new_version(&env, &["validator-3", "validator-4"]).await;
-    for name in TWO {
+    for name in BLOCKED {
         wait_for_condition(&env, name, "UpdatePending", "WaitsForPerson", "updateStrategy").await;
     }
     let history = env.recorder().history();
     let expected = add_outages(&outages, &["validator-3", "validator-4"], 1);
     assert_eq!(history.outage_counts(), expected, "{history}");
 
-    for name in TWO {
+    for name in BLOCKED {
         set_strategy(&env, name, &json!({ "type": "RollingUpdate" }));
     }
     wait_for_new_version(&env, &FOUR).await;
@@ -49,7 +51,7 @@ async fn on_delete_or_partition_blocks_only_that_validator_until_removed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_set_during_a_restart_releases_the_slot() {
     // The deadline is not shortened here: the partition has to end the slot.
-    let env = TestEnv::start("partition-in-slot", unlinked_mode()).await;
+    let env = TestEnv::start("partition-in-slot", restart_only_if_unlinked()).await;
     create_four_connected(&env, &Validators::new(4)).await;
     let stuck_pod = StuckPod::new(&env, "validator-1");
     set_new_version(&env, &FOUR);

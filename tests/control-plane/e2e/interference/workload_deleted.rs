@@ -135,7 +135,7 @@ async fn rollout_completes_when_stateful_sets_are_deleted_during_it() {
     let history = env.recorder().history();
     let counts = history.outage_counts();
     for name in FOUR {
-        // The slot in use or the manual deletion has already taken the pod down.
+        // `first` may go down for its slot and again for the deletion. `waiting` returns with the new version.
         let by_hand = usize::from(name == first);
         let max_outages = rollout.max_outages(&env, name, by_hand);
         let new_outages = counts[name] - outages[name];

@@ -141,6 +141,7 @@ async fn first_recreated_validator_keeps_the_quorum_set_of_its_network() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pod_waits_in_an_init_container_for_its_first_quorum_set() {
+    // The first set is generated only after `--quiet`, which outlasts this test.
     let env = TestEnv::start("first-set", Options::default().with("--quiet", "10m")).await;
     let validators = Validators::new(1);
 
@@ -175,7 +176,7 @@ async fn wait_until_awaiting_quorum_set(env: &TestEnv) {
     .await;
 }
 
-/// With declared keys only `--quiet` keeps the first set from being generated while kubectl still creates the others.
+/// Declared keys are known at once, so only a long `--quiet` delays the first set until kubectl has created all nodes.
 fn long_quiet_period() -> Options {
     Options::default().with("--restart", "live").with("--quiet", "20s")
 }

@@ -14,6 +14,7 @@ async fn node_of_another_network_is_left_off_the_list_and_told_the_fix() {
     let first_network = Validators::new(4);
     env.create_converged(&first_network, 2).await;
 
+    // Each `Validators` has its own passphrase.
     let second_network = Validators::new(4);
     let mut node = second_network.node(3);
     let name = "stranger";

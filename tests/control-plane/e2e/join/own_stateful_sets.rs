@@ -9,7 +9,7 @@ use crate::fixtures::pod_template;
 async fn join_label_connects_stateful_sets_that_restart_only_on_request() {
     let env = TestEnv::start("own-connected", Options::default()).await;
     let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    // A restart would wait for core-3 after its deletion, if a quorum set needed it.
+    // The quorum set omits core-3, so that `restart --all` below does not wait for it once it is deleted.
     let quorum_set =
         json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": [nodes.keys.public_key(1), nodes.keys.public_key(2)] });
     (1..=2).for_each(|number| nodes.apply(number, &json!({ "QUORUM_SET": quorum_set })));
@@ -48,7 +48,8 @@ async fn join_label_connects_stateful_sets_that_restart_only_on_request() {
         nodes
             .kubectl("get poddisruptionbudgets -o name", "")
             .expect_success("budgets"),
-        ""
+        "",
+        "only protected StatefulSets get a budget"
     );
 
     // `restart --all` replaces the pods of the validators and of the watcher.
@@ -85,22 +86,23 @@ async fn reapplying_keeps_the_template_and_removing_the_label_restores_it() {
         assert_eq!(
             pod_template(&env, &name)["spec"]["containers"][2]["name"],
             "health",
-            "{verb}"
+            "{verb}: the webhook adds the sidecar"
         );
-        later_writes.push((verb, labelled, pod_template(&env, &name)));
-        later_writes.push((verb, unlabelled, original_template));
+        later_writes.push(("reapply", verb, labelled, pod_template(&env, &name)));
+        later_writes.push(("remove the label", verb, unlabelled, original_template));
     }
 
-    // After an upgrade of the operator, each manifest gives the same template as before.
+    // Even after an upgrade of the operator, reapplying keeps the template, and removing the label restores the
+    // original.
     operator.terminate().await;
     let _upgraded = env
         .ready_replica(&Options::default().with("--operator-image", "stellar-operator:next"))
         .await;
-    for (verb, set, expected_template) in later_writes {
+    for (case, verb, set, expected_template) in later_writes {
         write(verb, &set);
 
         let name = set["metadata"]["name"].as_str().expect("a name");
-        assert_eq!(pod_template(&env, name), expected_template, "{verb}");
+        assert_eq!(pod_template(&env, name), expected_template, "{case} with {verb}");
     }
 }
 
@@ -137,7 +139,8 @@ async fn each_misconfiguration_shows_in_events_peers_and_metrics() {
         assert!(operator.metrics().await.contains(&series), "{reason}");
     }
 
-    // The command that the Event suggests fixes core-1.
+    // The command that the Event suggests fixes core-1. Only core-3 and core-4 stay off the list: neither has reported
+    // this network.
     nodes
         .kubectl("rollout restart statefulset core-1", "")
         .expect_success("restart core-1");
@@ -167,6 +170,7 @@ async fn validator_labels_without_join_label_get_advice_to_add_it() {
     let env = TestEnv::start("own-labels", Options::default()).await;
     let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
     let mut set = UserManagedNodes::stateful_set(1);
+    // The labels of a validator that the operator built, without `stellar.org/join`.
     let labels = json!({
         "app": "core-1", "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "validator",
         "app.kubernetes.io/instance": "core-1",
@@ -191,6 +195,7 @@ async fn validator_labels_without_join_label_get_advice_to_add_it() {
     .await;
     let conditions = conditions.as_array().unwrap();
     let condition = |kind: &str| conditions.iter().find(|condition| condition["type"] == kind).unwrap();
+    // The pod is Ready by the user's probe, which does not prove that it votes.
     assert_eq!(condition("Voting")["status"], "Unknown");
     let message = condition("PeersReady")["message"].to_string();
     assert!(message.contains("stellar.org/join=stellar-peers"), "{message}");

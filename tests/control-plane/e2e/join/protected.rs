@@ -1,4 +1,6 @@
 //! With `stellar.org/protect`, only the operator replaces the pods of a user's StatefulSet.
+//!
+//! `Release::new(name, seeds)` is a Helm release of a protected StatefulSet, with one pod for each of these seeds.
 
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, Release, TestEnv, UserManagedNodes, operator_binary, wait_for};
@@ -63,6 +65,7 @@ async fn helm_release_joins_rolls_back_a_bad_upgrade_and_leaves_cleanly() {
         "{waited:?}"
     );
     assert_eq!(nodes.replaced(&pods), ["core-0"]);
+    // Only the pod that is already down may be evicted.
     assert_eq!(all.map(|pod| nodes.can_evict(pod)), [true, false, false]);
     assert_replaces_pods(&["core-0"], &|| {
         nodes.helm("rollback core").expect_success("the rollback")
@@ -114,6 +117,7 @@ async fn no_update_replaces_pods_during_a_pause_even_without_the_operator() {
                 ..bad.clone()
             };
             let plain = bad.without_join_label();
+            // Repeats check that an unchanged second write does not lift the block.
             for sent in [&bad, &bad, &rolling, &rolling, &plain, &bad] {
                 let output = send(client, sent);
                 let is_refused_by_policy =

@@ -1,4 +1,4 @@
-//! A suspended validator leaves the list, and the others restart one by one.
+//! A suspended validator leaves the list, and the others restart one by one. A resumed one gets the current image.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ const REMAINING: [&str; 3] = ["validator-1", "validator-3", "validator-4"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn suspended_validator_leaves_and_the_others_restart_one_by_one() {
+    // A validator that has already restarted for the same peers waits for `--restart-fuse`, so keep that short.
     let env = TestEnv::start("suspended", Options::default().with("--restart-fuse", "5s")).await;
     env.create_converged(&Validators::new(4), 4).await;
     let before = env.recorder().history().pod_counts();

@@ -111,6 +111,7 @@ async fn idle_operator_makes_no_calls_and_ignores_its_own_status_writes() {
     let requests = take_requests();
     assert_no_request(&requests, Request::is_read);
     assert_no_request(&requests, Request::shows_reconcile);
+    // Calls per hour: only the leader renews the Lease, and both replicas reopen their watches.
     assert!(
         60 * LEASE_RENEWALS_PER_MINUTE + 2 * watches_per_hour <= 60 * MAX_CALLS_PER_MINUTE,
         "a replica opens {watches_per_hour} watches an hour"

@@ -55,7 +55,7 @@ async fn metrics_count_joins_restarts_and_calls() {
             .unwrap_or_default()
     };
 
-    // One join, which restarts three validators, and one refused change.
+    // One join, which restarts three validators, and one refused change: 11626 is the HTTP port.
     env.apply(&validators.manifests([4]));
     env.wait_until_converged(&FOUR).await;
     env.wait_for_free_slots().await;
@@ -70,6 +70,7 @@ async fn metrics_count_joins_restarts_and_calls() {
     let group = group.as_str();
     let settled = wait_for("the metrics to settle", DEFAULT_TIMEOUT, async || {
         let (samples, text) = Samples::scrape(&operator).await;
+        // `turns` counts the restart slots in use.
         let is_settled = samples.sum("turns", &[]) == Some(0.0) && samples.sum("voting_members", &[group]) == Some(4.0);
         is_settled.then_some((samples, text))
     });

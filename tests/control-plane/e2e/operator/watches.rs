@@ -36,6 +36,7 @@ async fn closed_watches_are_reopened_without_logging_a_failure() {
         proxy.close_watches();
         tokio::time::sleep(Duration::from_secs(1)).await;
         let watches = watches.lock().unwrap();
+        // The operator has more than ten watches; fewer mean that it is still starting.
         (watches.len() > 10 && watches.values().all(|times| *times > 1)).then_some(())
     })
     .await;
@@ -195,6 +196,7 @@ async fn namespace_that_cannot_be_watched_does_not_block_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_leader_keeps_the_address_of_a_pod_that_is_not_in_its_cache() {
     let env = TestEnv::without_operator("watches-pod").await;
+    // With no grace period, a leader that saw no pod would remove its address from the list at once.
     let options = Options::default().with("--restart", "never").with("--grace", "0s");
     let leader = env.ready_replica(&options).await;
     let (proxy, _standby) = start_standby_with_stale_cache(&env, &options, "pods").await;

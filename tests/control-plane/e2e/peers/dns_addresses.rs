@@ -71,5 +71,6 @@ async fn losing_all_pods_causes_no_restart() {
         after["metadata"]["resourceVersion"], list_before["metadata"]["resourceVersion"],
         "nothing was written"
     );
+    // This damages the list and waits for the repair, which proves that the operator could have written.
     env.observe_idle_operator(Duration::ZERO).await;
 }

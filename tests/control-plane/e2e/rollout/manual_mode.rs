@@ -59,6 +59,7 @@ async fn only_an_approved_validator_restarts() {
     .await;
     wait_until_voting(&env, &THREE).await;
     env.wait_for_free_slots().await;
+    // Three first pods, and the second pod of validator-1.
     let after = env.recorder().history().pod_counts();
     assert_eq!(
         after.values().sum::<usize>(),

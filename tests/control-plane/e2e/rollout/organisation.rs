@@ -77,7 +77,8 @@ async fn restart_waits_for_organisation_member_under_another_operator() {
 
     patch_spec(&remote, "validator-3", &json!({ "suspended": false }));
     wait_for_status_text(&local, "was missing at ledger").await;
-    // The validator's window for a restart comes every 72 ledgers, each of one second.
+    // With this spacing, the three validators take turns at every second window of 12 ledgers (docs/design.md). So
+    // validator-1 may restart once in 72 ledgers, each of one second.
     wait_for("validator-1 to restart", 4 * DEFAULT_TIMEOUT, async || {
         (pod_count() > before).then_some(())
     })

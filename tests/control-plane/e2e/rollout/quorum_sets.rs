@@ -12,7 +12,7 @@ const REMAINING: [&str; 3] = ["validator-1", "validator-3", "validator-4"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn suspension_and_restarts_warn_when_no_validator_can_be_spared() {
-    // Without the longer wait, the others would give up one that starts late on a busy machine, and restart without it.
+    // With a short `--join-wait`, the others would restart without a validator that starts late on a busy machine.
     let options = Options::default()
         .with("--restart-fuse", "5s")
         .with("--join-wait", "10m");

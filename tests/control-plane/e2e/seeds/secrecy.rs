@@ -37,6 +37,7 @@ async fn seed_appears_only_in_its_secret_and_the_rendered_config() {
     let pods = Cluster::kubelet_directory().join(env.namespace());
     for (number, name) in (1..).zip(TWO) {
         let seed = validators.seed(number);
+        // The public key and the name prove that the search covers the objects of this validator.
         assert!(objects.contains(validators.public_key(number)) && objects.contains(name));
         assert!(!objects.contains(seed), "{name}: in an object");
         assert!(!log.contains(seed), "{name}: in the log");

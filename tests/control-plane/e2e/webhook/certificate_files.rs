@@ -56,11 +56,11 @@ async fn webhook_serves_with_only_the_rights_of_the_cert_manager_overlay() {
         let path = format!("/webhooks/{index}/clientConfig/caBundle");
         json!({ "op": "add", "path": path, "value": bundle })
     };
-    for (kind, webhooks) in [
+    for (kind, webhook_count) in [
         ("mutatingwebhookconfiguration", 2),
         ("validatingwebhookconfiguration", 3),
     ] {
-        let injected = (0..webhooks).map(add_bundle).collect::<Value>().to_string();
+        let injected = (0..webhook_count).map(add_bundle).collect::<Value>().to_string();
         env.kubectl(&[
             "patch",
             kind,
@@ -78,6 +78,7 @@ async fn webhook_serves_with_only_the_rights_of_the_cert_manager_overlay() {
     let _operator = env.run(&options).await;
     let validators = Validators::new(2);
     let mut invalid = validators.node(2);
+    // The HTTP port of stellar-core, which only the webhook refuses.
     invalid["spec"]["validatorConfig"]["peerPort"] = json!(11626);
 
     wait_for("the webhook to refuse an invalid port", DEFAULT_TIMEOUT, async || {

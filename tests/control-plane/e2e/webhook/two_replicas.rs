@@ -198,6 +198,7 @@ async fn replicas_renew_certificate_and_ca_without_a_failed_request() {
     wait_for(
         "both replicas to serve the new certificates",
         DEFAULT_TIMEOUT,
+        // Two replicas, three certificates.
         async || (env.log().matches("serving a new certificate").count() >= 2 * 3).then_some(()),
     )
     .await;

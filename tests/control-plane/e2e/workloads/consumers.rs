@@ -114,6 +114,7 @@ async fn servers_of_an_init_network_follow_the_quorum_set_of_the_validators() {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_horizon_runs_one_pod_until_its_database_is_migrated() {
     let env = TestEnv::start("first-migration", Options::default()).await;
+    // The sample has two replicas. A pod that never becomes Ready stands for a migration that has not ended.
     let never_ready = "  podAnnotations: { test.stellar.org/core-ready-after: never }\n";
 
     env.apply(&format!("{}{never_ready}", plain_sample("horizon.yaml")));

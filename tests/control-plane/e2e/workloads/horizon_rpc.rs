@@ -166,6 +166,7 @@ async fn changed_spec_updates_its_objects_and_deletes_obsolete_ones() {
         patch_spec(&env, "horizon", &change);
         wait_until_object(&env, "poddisruptionbudget/horizon", |budget| {
             let fields = budget["spec"].as_object().into_iter().flat_map(|spec| spec.keys());
+            // Of `minAvailable` and `maxUnavailable`, only the expected one is left.
             fields.filter(|key| key.ends_with("vailable")).eq([expected_field])
         })
         .await;
@@ -220,7 +221,7 @@ async fn changed_spec_updates_its_objects_and_deletes_obsolete_ones() {
     let pvc = env.get("persistentvolumeclaim/rpc-data").expect("the PVC was kept");
     assert_eq!(pvc.pointer(size), Some(&json!("200Gi")), "the PVC never shrinks");
 
-    // Each pod of an ingesting Horizon has a volume if the spec asks for it.
+    // Each of the three pods of an ingesting Horizon has a volume if the spec asks for it.
     patch_spec(
         &env,
         "horizon",

@@ -18,6 +18,7 @@ fn config(config: Value) -> Value {
     spec(json!({ "validatorConfig": config }))
 }
 
+/// `validator` is suspended, on testnet, and has version 26.0.1.
 fn general_changes() -> Vec<Case> {
     let plain = |name: &str| validator(name, json!({}));
     vec![
@@ -37,6 +38,7 @@ fn general_changes() -> Vec<Case> {
             spec(json!({ "network": "mainnet" })),
         )
         .forbidden("spec.network", "testnet cannot become mainnet")
+        // The warnings are about the spec as it would be on mainnet.
         .warns("cannot follow")
         .warns("shared with validators of another network")
         .warns("quorumSet: absent"),
@@ -129,7 +131,8 @@ fn storage_changes() -> Vec<Case> {
     ]
 }
 
-/// Each spec would cause a warning: without a warning, the API server did not call the webhook.
+/// The validating webhook would warn of each spec here, for its missing quorum set or its port below 1024. A response
+/// without that warning shows that the API server did not call it.
 fn changes_without_review() -> Vec<Case> {
     let with_finalizer = merged(
         private_validator("held", json!({})),

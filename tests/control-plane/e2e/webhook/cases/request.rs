@@ -160,7 +160,8 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// The API server first applies a change to the object in its cache and calls the webhook with the result.
+    /// Waits until the API server's cache has the deletion: it applies a change to the cached object first, and calls
+    /// the webhook with the result.
     async fn wait_until_deletion_is_cached(&self, deleted: &Step) {
         let mut cached = deleted.clone();
         cached.method = "GET";
@@ -177,7 +178,7 @@ impl<'a> Server<'a> {
         .await;
     }
 
-    /// The webhook decides by the validators that the operator knows.
+    /// Waits until the operator has seen a stored validator, because the webhook checks requests against those.
     async fn wait_until_operator_knows(&self, stored: &Value) {
         if stored["kind"] != "StellarNode" || stored["spec"]["nodeType"] != "Validator" {
             return;

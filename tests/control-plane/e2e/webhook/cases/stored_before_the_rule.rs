@@ -11,10 +11,12 @@ use crate::fixtures::SERVER_SET_FIELDS;
 
 const PORT: &str = "spec.validatorConfig.peerPort";
 
+/// A validator whose peer port is the HTTP port of stellar-core.
 fn with_invalid_port(name: &str) -> Value {
     validator_with_config(name, json!({ "peerPort": 11626 }))
 }
 
+/// Each case has a description, the name of a node that the test has stored with the invalid port, and a patch.
 fn cases() -> Vec<Case> {
     let spec = |spec: Value| json!({ "spec": spec });
     let case =
@@ -48,6 +50,7 @@ fn cases() -> Vec<Case> {
             spec(json!({ "network": "mainnet" })),
         )
         .forbidden("spec.network", "testnet cannot become mainnet")
+        // The warnings are about the spec as it would be on mainnet.
         .warns("cannot follow")
         .warns("as before, spec.validatorConfig.peerPort: 11626")
         .warns("shared with validators of another network")
