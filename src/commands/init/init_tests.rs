@@ -31,6 +31,7 @@ fn secrets_are_random_private_ignored_by_git_and_not_copied_elsewhere() {
     assert!(!public_text.contains("#if"), "{public_text}");
 
     let secrets = read_files(&first.join(SECRETS));
+    // A .gitignore, three seeds, friendbot's config and Horizon's database credentials.
     assert_eq!(secrets.len(), 6);
     let (_, gitignore) = &secrets[0];
     assert_eq!(gitignore, "*\n");
@@ -64,6 +65,7 @@ fn git_stages_no_secret_that_is_copied_into_a_clone() {
         let staged = String::from_utf8_lossy(&output.stdout);
         assert!(staged.contains("net/rpc.yaml"), "{case}: {output:?}");
         assert!(!staged.contains(SECRETS), "{case}: {staged}");
+        // The user's rule to ignore `mine` still applies.
         assert_eq!(staged.contains("net/mine"), gitignore.is_none(), "{case}: {staged}");
     }
 }
@@ -170,6 +172,7 @@ fn root_account_key_matches_the_known_key_of_testnet() {
 
 #[test]
 fn backup_flag_configures_all_validators_and_a_credentials_secret() {
+    // A throwaway network's archive keeps one day of ledgers. Any other keeps all.
     for (flag, keep_ledgers) in [("--throwaway", Some(86400)), ("--validators=1", None)] {
         let scratch = tempfile::tempdir().unwrap();
 

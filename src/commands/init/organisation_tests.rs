@@ -23,6 +23,8 @@ fn public_key(number: u8) -> String {
 }
 
 /// Returns a stellar-core.cfg that trusts this many `organisations`, each with three validators.
+///
+/// The validators and their keys are numbered from 0. An organisation takes 21 lines, so three end at line 63.
 fn config_trusting(organisations: u8) -> String {
     let mut text = String::new();
     for index in 0..organisations {
@@ -268,6 +270,7 @@ fn only_quorum_settings_are_copied_from_a_trusted_config() {
         assert!(base.contains(&copied), "{case}: {base}");
         assert!(!base.contains(seed.expose()), "{case}");
         assert!(!base.contains("password"), "{case}: {base}");
+        // `check` may warn about the quorum set, but finds nothing else.
         for message in check_messages(&render(&directory)) {
             assert!(message.contains("quorumSet: "), "{case}: {message}");
         }
@@ -407,6 +410,7 @@ fn incomplete_conflicting_or_invalid_flags_are_refused() {
         &["--network=mainnet", "--home-domain=https://example.org"],
         &["--network=mainnet", "--home-domain=example"],
         &["--network=mainnet", "--home-domain=192.0.2.1"],
+        // An account's home domain has at most 32 bytes.
         &["--network=mainnet", "--home-domain=more-than-an-account-holds.example"],
     ] {
         let error = run_init(Path::new("/dev/null/org"), flags).unwrap_err();

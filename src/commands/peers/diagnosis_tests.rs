@@ -55,6 +55,7 @@ fn network_with_voters(voters: &[&str]) -> Observed {
         validator.network = Network::parse(PASSPHRASE);
         validator.spec_hash = Some("built".to_owned());
         workload_mut(&mut validator).spec_hash = validator.spec_hash.clone();
+        // The validator serves a history archive on this port.
         workload_mut(&mut validator).history = Some(11629);
 
         let pod = pod_mut(&mut validator);
@@ -108,6 +109,7 @@ fn core_responds(observed: &mut Observed) {
     observed.roster.get_mut(&id("a")).polled.ledger_report = Some(ledger_report(1));
 }
 
+/// A report of ledger 19. Two validators that report different hashes have forked.
 fn ledger_report(hash: u64) -> live::Report {
     live::Report {
         ledger: Ledger { number: 19, hash },
@@ -386,13 +388,16 @@ fn status_is_catching_up_only_when_stellar_core_responds() {
     }
 }
 
+/// The ledger is safe on a public network, or if `b` has voted without `a` for 60 s and has an archive and a PVC.
 #[test]
 fn wipe_is_advised_only_while_the_ledger_is_safe_elsewhere() {
     #[rustfmt::skip]
     let cases: [(&str, Change, bool); 8] = [
         ("another validator votes", |_| {}, true),
         ("no voter", |observed| pod_mut(&mut observed.snapshot.validators[1]).voting_since = None, false),
-        ("a halt would not show yet", |observed| pod_mut(&mut observed.snapshot.validators[0]).silent_since = Some(at(990)), false),
+        ("a halt would not show yet", |observed| {
+            pod_mut(&mut observed.snapshot.validators[0]).silent_since = Some(at(990));
+        }, false),
         ("no archive", |observed| workload_mut(&mut observed.snapshot.validators[1]).history = None, false),
         ("no other PVC", |observed| observed.roster.get_mut(&id("b")).volume.is_ephemeral = true, false),
         ("another network", |observed| observed.snapshot.validators[1].network = Network::parse("Z z"), false),

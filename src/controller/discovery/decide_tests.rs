@@ -2,6 +2,9 @@
 //! peer lists get the operator's settings.
 //!
 //! Times are seconds, as in `at(990)`. Every snapshot is taken at second 1000.
+//!
+//! A *view* is the other members that a validator reads from the peer list at startup. A *slot* is the permission for
+//! one validator, its *holder*, to restart.
 
 use super::decide::{RecordWrite, decide, lists_with_outdated_settings};
 use crate::controller::model::options::Options;
@@ -243,6 +246,7 @@ fn slot_ends_when_holder_has_voted_long_enough_or_is_unmanaged() {
     let mut unmanaged = updated_holder("1", None);
     workload_mut(&mut unmanaged).ours = false;
 
+    // `--min-ready` is 30 s. A start of voting far in the future is not waited for, as that would stall the slot.
     for (case, holder, expected) in [
         ("voting for 5 s", updated_holder("2", Some(995)), SLOT_KEPT),
         ("voting for 30 s", updated_holder("2", Some(970)), SLOT_ENDED),
@@ -255,6 +259,7 @@ fn slot_ends_when_holder_has_voted_long_enough_or_is_unmanaged() {
     }
 }
 
+/// A holder returns a slot unused by recording the slot's start time on its StatefulSet.
 #[test]
 fn slot_ends_only_if_holder_gave_back_that_same_slot() {
     for (case, given_back, expected) in [("earlier slot", 980, SLOT_KEPT), ("same slot", SLOT_START, SLOT_ENDED)] {

@@ -88,6 +88,7 @@ fn rival_holds_seed_while_running_and_database_even_while_stopped() {
     let stopped_member = stateful_set(0, true);
     let running = stateful_set(1, false);
 
+    // `contender` is the StatefulSet, if any, of the validator that wants the seed or database.
     for (case, rival, kind, contender, expected) in [
         ("running", &running, Seed, None, true),
         ("stopped", &stopped_member, Seed, None, false),
@@ -213,7 +214,7 @@ fn started_validator_holds_seed_until_it_is_suspended_or_deleted() {
     assert_eq!(
         holder(&claims, Seed, &younger, &both).as_deref(),
         Some("older"),
-        "by age"
+        "no rival has a claim, so age decides"
     );
 
     // Once the younger validator is suspended, the older can start.

@@ -1,4 +1,7 @@
 //! Tests which objects one reconcile of a validator writes, and which conditions it reports.
+//!
+//! A write is described as `Kind` (applied in full), `Kind to 1` (scaled) or `Kind metadata`. The fixture `validator`
+//! is `a`, has version 26.0.1 and was created on 2026-01-01.
 
 use kube::core::DeserializeGuard;
 use serde_json::{Value, json};
@@ -17,6 +20,9 @@ const ROLLING_OUT: &[&str] = &["PodNotReady", "RollingOut"];
 const WAITING_FOR_SLOT: &[&str] = &["NotRolledOut", "WaitsForTurn"];
 const INVALID: &[&str] = &["ConfigInvalid", "Refused"];
 const NOT_OURS: &[&str] = &["Degraded", "NotOurs"];
+
+/// stellar-core's HTTP port. A spec with this `peerPort` is invalid.
+const HTTP_PORT: u16 = 11626;
 
 /// Returns the objects of a running validator with the default spec.
 fn running() -> Stored {
@@ -111,7 +117,7 @@ fn stopped_validator_is_started_with_its_current_spec() {
 #[test]
 fn suspension_scales_to_zero_despite_invalid_spec_or_foreign_service() {
     let foreign_service = running_with_service(&managed_by_another());
-    let invalid = validator(&json!({ "spec": { "suspended": true, "validatorConfig": { "peerPort": 11626 } } }));
+    let invalid = validator(&json!({ "spec": { "suspended": true, "validatorConfig": { "peerPort": HTTP_PORT } } }));
 
     for (case, node, stored, reasons) in [
         ("no problem", suspended(), running(), &["Suspended", "RollingOut"][..]),
@@ -124,7 +130,7 @@ fn suspension_scales_to_zero_despite_invalid_spec_or_foreign_service() {
 
 #[test]
 fn invalid_spec_is_reported_and_nothing_is_written() {
-    let invalid = validator(&json!({ "spec": { "validatorConfig": { "peerPort": 11626 } } }));
+    let invalid = validator(&json!({ "spec": { "validatorConfig": { "peerPort": HTTP_PORT } } }));
 
     for (case, stored) in [("running", running()), ("never created", Stored::default())] {
         assert_decision(case, &decision_for(&invalid, &stored), &[], INVALID);
@@ -234,7 +240,7 @@ fn validator_starts_only_when_its_seed_is_free_and_nothing_blocks_it() {
 fn retained_pvc_loses_its_owner_reference_before_any_other_write() {
     let owner = json!({ "apiVersion": "v1", "kind": "StellarNode", "name": "a", "uid": "node" });
     let deleted = json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" } });
-    let invalid = json!({ "spec": { "validatorConfig": { "peerPort": 11626 } } });
+    let invalid = json!({ "spec": { "validatorConfig": { "peerPort": HTTP_PORT } } });
 
     for (case, changes) in [("active", json!({})), ("being deleted", deleted), ("invalid", invalid)] {
         let node = validator(&changes);
@@ -266,6 +272,7 @@ fn scaling_write_carries_uid_and_resource_version_of_stored_object() {
     let Change::Apply(object, labels::MANAGER_REPLICAS, Some(version)) = &write.change else {
         panic!("{write:?}");
     };
+    // `as_stored` gives these two values to every object.
     assert_eq!(version, "5");
     assert_eq!(object["metadata"]["uid"], "object");
 }

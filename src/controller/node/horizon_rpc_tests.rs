@@ -1,4 +1,6 @@
 //! Tests what one reconcile of a Horizon node writes, and how refusals by the API server are reported.
+//!
+//! The fixture `horizon` has two replicas. `Stopped` is the reason of `Progressing`: the rollout cannot continue.
 
 use serde_json::json;
 

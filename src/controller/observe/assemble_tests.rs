@@ -82,7 +82,9 @@ fn stateful_set_is_selected_by_name_or_else_by_unique_validator_labels() {
 /// A pod with the labels of node `a`. `owner` is the kind, name and UID of its controller.
 fn owned_pod(name: &str, owner: Option<(&str, &str, &str)>) -> Arc<Pod> {
     let owners: Vec<_> = owner
-        .map(|(kind, name, uid)| json!({ "apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true }))
+        .map(|(kind, name, uid)| {
+            json!({ "apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true })
+        })
         .into_iter()
         .collect();
     let labels = json!({ labels::INSTANCE: "a", labels::NAME: labels::STELLAR_NODE });

@@ -88,6 +88,7 @@ fn membership_is_read_from_current_or_lost_address_in_status() {
 }
 
 /// Converts a validator whose StatefulSet records `address` and `port`, and whose status has the same address.
+/// In the result, `workload.member` comes from the StatefulSet, and `mirror` from the status.
 fn validator_with_record(address: &str, port: u16) -> Validator {
     let mut node = node(&json!({ "seedSecretRef": "seed" }));
     let time = "2026-01-01T00:00:00Z";
@@ -189,7 +190,8 @@ fn ipv4_address_is_chosen_from_dual_stack_pod() {
 fn oversized_member_record_is_ignored() {
     let read_padded_record = |spaces: usize| {
         let record = json!({
-            "joined": "2026-01-01T00:00:00Z", "port": 11625, "address": "10.0.0.1:11625", "since": "2026-01-01T00:00:00Z",
+            "joined": "2026-01-01T00:00:00Z", "port": 11625, "address": "10.0.0.1:11625",
+            "since": "2026-01-01T00:00:00Z",
         });
         let text = record.to_string() + &" ".repeat(spaces);
         let annotations = BTreeMap::from([(labels::MEMBER.to_owned(), text)]);
@@ -206,6 +208,7 @@ fn slot_lease_is_readable_with_records_of_many_namespaces() {
         namespace: format!("namespace-{number}"),
         name: "stellar-peers".to_owned(),
     };
+    // With 60 namespaces, both annotations exceed `MAX_RECORD_BYTES`, which must not apply to the operator's Lease.
     let joined: std::collections::BTreeSet<_> = (0..60).map(|number| (list(number), list(number + 100))).collect();
     let served: BTreeMap<_, _> = (0..60)
         .map(|number| (format!("namespace-{number}"), Timestamp::UNIX_EPOCH))

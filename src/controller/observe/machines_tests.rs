@@ -1,4 +1,6 @@
 //! Tests how an unreachable machine is recognised from the state of its pods.
+//!
+//! A terminating pod is *overdue* 60 s after its grace period has ended. A working kubelet reports it stopped by then.
 
 use std::sync::Arc;
 
@@ -35,7 +37,9 @@ fn pod(name: &str, state: State, grace_ends: Option<i64>) -> Arc<Pod> {
     let mut pod: Pod = serde_json::from_value(json!({
         "metadata": {
             "name": name, "namespace": "stellar", "uid": name, "deletionTimestamp": grace_ends.map(at),
-            "labels": { labels::NAME: labels::STELLAR_NODE, labels::COMPONENT: labels::SOROBAN_RPC, labels::INSTANCE: "rpc" },
+            "labels": {
+                labels::NAME: labels::STELLAR_NODE, labels::COMPONENT: labels::SOROBAN_RPC, labels::INSTANCE: "rpc",
+            },
         },
         "spec": { "nodeName": "worker-2" },
         "status": { "phase": phase, "conditions": [

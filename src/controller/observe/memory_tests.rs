@@ -18,6 +18,9 @@ const LISTS: usize = 120;
 const PODS: usize = 20;
 const MEGABYTE: usize = 1 << 20;
 
+/// The memory limit for the whole child process, including the fake API server.
+const MAX_PEAK_MIB: usize = 192;
+
 /// The largest page that was requested.
 static MAX_PAGE_SIZE: AtomicUsize = AtomicUsize::new(0);
 
@@ -86,7 +89,7 @@ async fn serve(request: Request<Body>) -> Result<Response<Body>, Infallible> {
     let (count, item): (usize, fn(usize) -> Value) = match () {
         () if requests("/stellarnodes") => (1, |_| node()),
         () if requests("/configmaps") => (LISTS, list),
-        // The second watch of pods selects none of these.
+        // The watch of user-managed pods (label `stellar.org/joined`) selects none of these.
         () if requests("/pods") && !query.contains("joined") => (PODS, pod),
         () => (0, |_| Value::Null),
     };
@@ -118,6 +121,7 @@ async fn fill_and_check_caches() {
 
     let pods = caches.pods("a");
     assert_eq!(pods.len(), PODS);
+    // Trimming keeps `trim::MAX_ENTRIES` containers, and no unrelated annotation.
     for pod in &pods {
         assert!(pod.spec.as_ref().map_or(0, |spec| spec.containers.len()) <= 64);
         assert!(pod.annotations().is_empty());
@@ -127,11 +131,13 @@ async fn fill_and_check_caches() {
     let from_api = caches.snapshot_now(&client, &["a"].into(), clock::now()).await;
     for snapshot in [from_caches, from_api.expect("a snapshot")] {
         assert_eq!(snapshot.lists.len(), LISTS);
+        // Every list is known, but none keeps its oversized data.
         assert!(snapshot.lists.values().any(|published| published.ours));
         assert!(snapshot.lists.values().all(|published| published.data.is_empty()));
         assert!(snapshot.lists.values().all(|published| published.list.is_none()));
     }
 
+    // No request asks for more than `kubernetes::api::PART` objects.
     assert_eq!(MAX_PAGE_SIZE.load(Ordering::Relaxed), 16);
 }
 
@@ -147,7 +153,7 @@ fn cache_memory_stays_bounded_with_oversized_tenant_objects() {
 
         let peak_mib = peak_memory() / MEGABYTE;
         println!("{peak_mib} MiB");
-        assert!(peak_mib < 192, "{peak_mib} MiB");
+        assert!(peak_mib < MAX_PEAK_MIB, "{peak_mib} MiB");
         return;
     }
 

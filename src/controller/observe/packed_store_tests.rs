@@ -1,4 +1,6 @@
 //! Tests that the caches keep other applications' objects aside, and that those trigger a cycle only once they matter.
+//!
+//! A `SplitStore` keeps such objects *packed* (compactly encoded), and all others in an ordinary reflector store.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -54,6 +56,7 @@ impl Cluster {
                     |(mut events, uri)| async move {
                         loop {
                             let (watch, line) = events.recv().await.ok()?;
+                            // No object here has the `managed-by` label, so watches that select it get nothing.
                             if uri.contains(watch) && !uri.contains("managed-by") {
                                 return Some((Ok::<_, Infallible>(line), (events, uri)));
                             }

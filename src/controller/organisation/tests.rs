@@ -1,7 +1,11 @@
 //! Tests when a validator's organisation blocks its restart or eviction.
 //!
 //! Without rollout spacing, validator `b` of the members `abc` may begin a restart in ledgers 12 to 15, 48 to 51, 84 to
-//! 87, and so on. These ranges are its restart windows.
+//! 87, and so on. These ranges are its restart windows. Those of `a` are 0 to 3, 36 to 39, and so on.
+//!
+//! `Cluster::new(network, local, members)` runs the `local` validators of an organisation, one for each letter. They
+//! all vote, and the first has a changed spec, whose hash goes from `old` to `new`. The time is second 1000. A *hold*
+//! is the reason why the first validator may not restart.
 
 use std::sync::Arc;
 
@@ -124,6 +128,7 @@ fn voting_validator_restarts_only_when_pod_reports_all_remote_members() {
 
 #[test]
 fn spec_change_waits_for_spaced_window_and_stable_remote_members() {
+    // The default spacing of 128 ledgers leaves `b` the windows at 264 and 660. It also counts from any absence.
     let next_window = "264 to 267, and opens in about 18 min at 5 s per ledger (may be overridden)";
     let later_window = "660 to 663, and opens in about 33 min at 5 s per ledger (core-c was missing at ledger 140)";
 
@@ -247,6 +252,7 @@ fn status_remembers_a_waiting_spec_change_until_it_is_applied() {
 
 #[test]
 fn blocked_change_becomes_stalled_when_validator_stays_down() {
+    // The validator stopped voting at second 600.
     for (case, is_pod_error_transient, now, expected) in [
         ("lasting pod error for 119 s", Some(false), 719, "Reconciling"),
         ("lasting pod error for 120 s", Some(false), 720, "Stalled"),
@@ -292,6 +298,7 @@ fn restart_anyway_gives_slot_to_validator_that_stopped_voting() {
 fn spacing_between_local_members_applies_only_on_public_networks() {
     let wait = format!("until {}, when stellar/c", at(1001));
 
+    // A ledger of spacing counts as 6 s, so 128 ledgers take 768 s.
     for (case, network, spacing, c_voting_since, expected) in [
         ("spacing just over", "mainnet", 128, 232, None),
         ("one second left", "mainnet", 128, 233, Some(wait.as_str())),
@@ -318,6 +325,7 @@ fn restart_needs_no_report_or_window_when_all_members_are_local() {
         cluster.store_statuses();
     };
     let make_c_new: Change = |cluster| {
+        // `GC` is the public key of `c`.
         cluster.membership().monitored_keys.as_mut().unwrap().remove("GC");
         cluster.validator(2).pod = None;
     };

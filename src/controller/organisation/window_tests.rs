@@ -1,6 +1,7 @@
 //! Simulates independent operators that each restart one member of an organisation, with delays and lost responses.
 //!
 //! Time is in seconds. The other members see a stopped validator as missing two ledgers later (`SCP::getState`).
+//! Each member may begin a restart only in the first `OPEN_LEDGERS` of its own *window* of `LENGTH` ledgers.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -102,7 +103,9 @@ fn simulate(timings: &[Timing], first_ledger: u32) -> Outcome {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: case_count(8, 48), rng_seed: RngSeed::Fixed(19), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: case_count(8, 48), rng_seed: RngSeed::Fixed(19), ..ProptestConfig::default()
+    })]
 
     #[test]
     fn independent_operators_restart_all_members_one_at_a_time(
@@ -134,11 +137,13 @@ fn outages_overlap_only_when_stopping_takes_longer_than_documented() {
 
     assert_eq!(MAX_STOP_DELAY, 25);
     assert_eq!(max_down(MAX_STOP_DELAY), 1);
+    // With one second more, the first member would still be seen as missing just as the second's window opens.
     assert_eq!(max_down(MAX_STOP_DELAY + 2), 2);
 }
 
 #[test]
 fn bad_version_reaches_only_one_cluster_if_it_fails_within_the_spacing() {
+    // Without spacing, all three members begin their restarts within 130 s.
     for (case, spacing, fails_after, affected_members) in [
         ("no spacing, immediate failure", 0, 1, 1),
         ("no spacing, delayed failure", 0, 130, 3),
@@ -155,7 +160,8 @@ fn bad_version_reaches_only_one_cluster_if_it_fails_within_the_spacing() {
             spacing: Spacing { ledgers: spacing },
         };
 
-        let outcome = simulate(&vec![timing; 3], 3);
+        let first_ledger = 3;
+        let outcome = simulate(&vec![timing; 3], first_ledger);
 
         assert_eq!(outcome.max_down_at_once, affected_members, "{case}");
         assert_eq!(outcome.restarted, affected_members, "{case}");

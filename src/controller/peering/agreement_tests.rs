@@ -8,6 +8,7 @@ use crate::controller::samples::*;
 use crate::crd::{Network, PeerGroup};
 use crate::peers::NodeId;
 
+/// Moves the validator to `network`, and dates its creation to the second `created`.
 fn on_network(network: &str, mut validator: Validator, created: i64) -> Validator {
     validator.network = Network::parse(network);
     validator.created = at(created);

@@ -1,6 +1,6 @@
 //! Tests that a suspended validator keeps running until its generated quorum set can spare it.
 //!
-//! Each letter in a string such as `"abc"` is a validator.
+//! Each letter in a string such as `"abc"` is a validator. A set needs 67 %: 3 of 3, 3 of 4, 4 of 5, or 5 of 7.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use proptest::prelude::*;
@@ -42,12 +42,16 @@ fn network_with_suspended(names: &str, suspended: &str) -> Vec<Validator> {
 #[test]
 fn suspended_validator_keeps_running_only_if_quorum_set_needs_it() {
     for (names, suspended, expected) in [
+        // The others have a quorum. Either they can restart in turn, or their new set could not spare one anyway.
         ("abcd", "d", ""),
         ("abcdefg", "g", ""),
+        // The others only just have a quorum, and need a spare vote while they restart in turn.
         ("abcde", "e", "e"),
         ("abcdefg", "fg", "fg"),
+        // The others have no quorum.
         ("abc", "c", "c"),
         ("abcd", "cd", "cd"),
+        // No validator is left that needs a quorum.
         ("abcd", "abcd", ""),
     ] {
         let validators = network_with_suspended(names, suspended);
@@ -189,7 +193,9 @@ impl SimulatedNetwork {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: case_count(25, 200), failure_persistence: None, rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: case_count(25, 200), failure_persistence: None, rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default()
+    })]
 
     /// Every validator except `a` may be suspended in a random round.
     #[test]

@@ -1,6 +1,6 @@
 //! Tests how a group gets its first generated quorum set, when no StellarNode's status has one yet.
 //!
-//! Each letter in a string such as `"abc"` is a validator and its public key.
+//! Each letter in a string such as `"abc"` is a validator and its public key. The time is second 1000.
 
 use std::collections::BTreeMap;
 
@@ -42,6 +42,7 @@ fn empty_volumes(names: &str) -> Vec<Volume> {
     retained_volumes(names, None).into_iter().map(recent).collect()
 }
 
+/// The message while any validator is younger than `--quiet`, which is 10 s.
 const DELAYED: &str = "the first quorum set is delayed briefly, in case more validators are created";
 
 /// Returns the keys of the first quorum set, or the message that explains why there is none.

@@ -115,6 +115,7 @@ fn member_without_pod_loses_only_its_address_after_grace_period() {
         workload_mut(&mut lost).member.as_mut().unwrap().lost = Some(at(second));
         snapshot(vec![member("a", "10.0.0.1"), lost])
     };
+    // The grace period is 300 s.
     assert_eq!(addresses(&only_group(&pod_lost_at(701))).len(), 2);
 
     let expired = pod_lost_at(700);

@@ -1,6 +1,7 @@
 //! Tests how a group's generated quorum set changes when validators join, leave or get a new seed.
 //!
 //! Each letter in a string such as `"abc"` is a validator and its public key.
+//! `network("abc")` is three voters with a set of all three. Its threshold is 67 %: 3 of 3, or 3 of 4.
 
 use proptest::collection::btree_set;
 use proptest::prelude::*;

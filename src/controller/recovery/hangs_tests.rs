@@ -1,4 +1,7 @@
 //! Tests when an unresponsive stellar-core counts as hung, and what keeps the operator from restarting it.
+//!
+//! A hang is reported after 60 s, and restarts the validator after 300 s. A second restart waits for a backoff of
+//! 900 s. A *need* is a pending restart. That for a hang has the cause `NotLinked`, as `Cause` has no variant for it.
 
 use std::sync::Arc;
 
@@ -175,7 +178,8 @@ fn blocked_restart_of_hung_validator_is_explained_in_its_message() {
         ("after five minutes", |cluster| cluster.report_hang(Some(299))),
         ("has forked", |cluster| cluster.set_ledger_condition(LedgerReason::Forked)),
         ("would delete this validator's ledger", |cluster| cluster.details("hung").volume.is_ephemeral = true),
-        ("recovery: see the Ledger condition of stellar/a", |cluster| _ = cluster.recovery.replaced_directly.insert(id("a"))),
+        ("recovery: see the Ledger condition of stellar/a",
+            |cluster| _ = cluster.recovery.replaced_directly.insert(id("a"))),
         ("recovery: see the Ledger condition of stellar/a", |cluster| cluster.make_follower("a")),
         ("recovery: see the Ledger condition of stellar/hung", |cluster| cluster.make_follower("hung")),
         ("revert or fix", |cluster| cluster.add_need("a", Cause::SpecChanged)),

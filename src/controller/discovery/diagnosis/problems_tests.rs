@@ -102,6 +102,7 @@ fn free_space_on_larger_disk_is_measured_against_requested_size() {
     for (free, expected) in [(200, None), (199, Some(BytesLow))] {
         let diagnostics = Diagnostics {
             bytes: Some(Capacity { free, total: 1 << 40 }),
+            // This file system does not count inodes.
             inodes: Some(Capacity { free: 0, total: 0 }),
             ..Diagnostics::default()
         };
@@ -230,6 +231,7 @@ fn full_volume_changes_only_status_conditions_in_plan() {
         .filter(|condition| condition.message == message)
         .map(|condition| (condition.r#type, condition.status, condition.warns))
         .collect();
+    // The last column is `warns`: only one of the conditions is also emitted as an Event.
     let expected = [
         ("Voting", "False", false),
         ("StorageHealthy", "False", true),
@@ -247,6 +249,7 @@ fn conditions_show_startup_step_unless_a_problem_takes_precedence() {
     let mut validator = member("a", "10.0.0.1");
     pod_mut(&mut validator).voting_since = None;
     pod_mut(&mut validator).ready = false;
+    // Neither the StatefulSet nor the status (`mirror`) records a membership, so the validator has not joined yet.
     workload_mut(&mut validator).member = None;
     validator.mirror = None;
     let mut observed = Observed::from(snapshot(vec![validator]));

@@ -222,6 +222,7 @@ fn no_nodes() -> KnownNodes {
 
 #[test]
 fn trimming_does_not_change_snapshot_of_voting_validator() {
+    // `waits_for_person` comes from the `OnDelete` strategy. `Loaded` and `reports` come from the render container.
     let needles = [
         "validator-1-b",
         "10.0.0.1",
@@ -245,6 +246,7 @@ fn trimming_does_not_change_snapshot_of_unready_validator() {
     let full = with_unready_pod_and_renamed_container(full_objects());
     let trimmed = with_unready_pod_and_renamed_container(trimmed_objects());
 
+    // `ready` means only that the peer port is open. The renamed container makes the StatefulSet not `convertible`.
     let needles = [
         "ready: true",
         "voting_since: None",

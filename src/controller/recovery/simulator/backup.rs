@@ -1,7 +1,7 @@
 //! Simulates the backup that the validators share, and what a starting pod finds in it.
 //!
-//! For simplicity, every ledger is a checkpoint. The backup may also receive uploads from a *lost cluster*: the original
-//! network, which the user believes to be gone but which keeps running for a while.
+//! For simplicity, every ledger is a checkpoint. The backup may also receive uploads from a *lost cluster*: the
+//! original network, which the user believes to be gone but which keeps running for a while.
 //!
 //! The `oracle` knows every ledger that was closed. `leads_to(a, b)` is true if `a` is `b` or one of its ancestors.
 
@@ -39,7 +39,7 @@ impl World {
         let newest = self.backup.newest;
         if !self.oracle.leads_to(newest, ledger) {
             // An older ledger of the same history is harmless. A ledger of another history means that the network has
-            // abandoned the backup's ledgers. That breaks rule R16, just as overwriting them would.
+            // abandoned the backup's ledgers. Like overwriting them, that breaks rule R16 (docs/architecture.md).
             let has_diverged = !self.oracle.leads_to(ledger, newest);
             self.oracle.is_overwritten |= has_diverged;
         } else if !self.faults.is_store_down && ledger != newest {

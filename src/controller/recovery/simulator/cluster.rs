@@ -1,8 +1,8 @@
 //! Simulates everything between a StellarNode and its running stellar-core: the StellarNode controller, the StatefulSet
 //! controller, the init containers and the readiness probe.
 //!
-//! The init containers use the production [`Marker`], a file on the volume. A pod needs a start permit unless the marker
-//! has the same volume name as the pod's template.
+//! The init containers use the production [`Marker`], a file on the volume. A pod needs a start permit unless the
+//! marker has the same volume name as the pod's template.
 //!
 //! Throughout, `index` selects a validator in [`World::instances`]. A `tip` is the last ledger on a volume, and the
 //! `oracle` knows every ledger's number and hash.

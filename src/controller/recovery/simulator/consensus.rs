@@ -1,8 +1,8 @@
 //! A pessimistic model of stellar-core's consensus: wherever its observed behaviour leaves a choice, the model forks.
 //!
 //! In each tick, validators that can reach each other and have the same last ledger (their *tip*) close the next ledger
-//! if they form a quorum. The others then try to catch up. Every new ledger is registered with the *oracle*, which knows
-//! the network's true (*canonical*) history and its newest ledger, the *head*. Extending any other ledger is a fork.
+//! if they form a quorum. The others then try to catch up. Every new ledger is registered with the *oracle*, which
+//! knows the network's true (*canonical*) history and its newest ledger, the *head*. Extending any other is a fork.
 //!
 //! [`blame`] decides whether a fork is the operator's fault, which is called a *violation*.
 
@@ -131,7 +131,7 @@ impl World {
         quorums
     }
 
-    /// Runs one round of consensus. Quorums act before anyone catches up, as nothing makes them wait for a newer ledger.
+    /// Runs one round of consensus. Quorums act before anyone catches up, as they do not wait for a newer ledger.
     pub(super) fn close_ledgers(&mut self) {
         let mut closed = Vec::new();
         for quorum in self.cast_votes() {
@@ -234,7 +234,7 @@ impl World {
         self.apply(index, ledger, just_closed);
     }
 
-    /// Writes a ledger to the validator's volume, backup and archive. The pod becomes Ready only if `just_closed` is set.
+    /// Writes a ledger to the validator's volume, backup and archive. Only a `just_closed` one makes the pod Ready.
     fn apply(&mut self, index: usize, tip: LedgerId, just_closed: bool) {
         let has_caught_up = just_closed && tip == self.oracle.head;
         let data = self.data_mut(index);

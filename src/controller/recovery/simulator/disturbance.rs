@@ -3,7 +3,7 @@
 //! Most take effect at once. Procedures with several steps, such as a rollback, queue [`Task`]s that the simulated user
 //! carries out over the following ticks. Throughout, `index` selects a validator in [`World::instances`].
 //!
-//! A *tip* is the last ledger on a volume, and the *oracle* is the simulator's record of all ledgers, which detects forks.
+//! A *tip* is the last ledger on a volume, and the *oracle* records all ledgers and detects forks.
 //! A restore that the operator cannot detect marks the volume as [`Unseen`], which excuses any fork that it causes.
 
 use std::fmt;

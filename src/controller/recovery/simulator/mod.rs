@@ -1,8 +1,8 @@
 //! A model checker for the recovery of private networks, used only in tests.
 //!
-//! It runs the production planner and volume markers against a simulated cluster, applies sequences of failures and user
-//! actions, and checks that the network never forks (rule R13), can always be recovered by following the status (R14),
-//! and never overwrites an archive (R16).
+//! It runs the production planner and volume markers against a simulated cluster, applies sequences of failures and
+//! user actions, and checks that the network never forks (rule R13), can always be recovered by following the status
+//! (R14), and never overwrites an archive (R16). docs/architecture.md lists the rules.
 //!
 //! | module | purpose |
 //! |---|---|

@@ -2,6 +2,7 @@
 //!
 //! One branch of the tree is the *canonical* history. Closing a ledger anywhere but at its head reuses a ledger number,
 //! which is a fork (rule R13) unless the user has agreed to resume from that point. The operator never sees this state.
+//! The rules are listed in docs/architecture.md.
 
 use strum::VariantArray;
 

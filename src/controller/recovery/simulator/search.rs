@@ -3,6 +3,7 @@
 //! Without disturbances, a simulated world is deterministic. It runs until nothing changes (it is *at rest*), the user
 //! applies the *remedy* that the status suggests, and so on until all validators vote. Such a run is a [`Trace`].
 //! No state of a trace may contain a fork (rule R13), and every trace must end with a healthy network (rule R14).
+//! The rules are listed in docs/architecture.md.
 //!
 //! A *branch* is a state in which every disturbance is tried, each starting a new trace. Most states are *midway*: the
 //! world is still changing. To keep the search small, a sequence may contain only a few disturbances in such states.

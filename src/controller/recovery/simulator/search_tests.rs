@@ -1,5 +1,7 @@
 //! Tries every short sequence of disturbances on simulated networks. No sequence may fork the network (rule R13),
-//! leave it halted without a remedy in the status (R14), or overwrite an archive (R16).
+//! leave it halted without a remedy in the status (R14), or overwrite an archive (R16). See docs/architecture.md.
+//!
+//! `Running(4, Generated)` is four voters with generated quorum sets. `fixtures` describes the other networks.
 
 use std::sync::Mutex;
 
@@ -72,7 +74,7 @@ const NETWORKS: &[Network] = &[
     WithCopy(1, Written),
 ];
 
-/// The networks that start with a single validator.
+/// The networks that start with a single validator: the last four above.
 const SMALL_NETWORKS: &[Network] = NETWORKS.split_at(10).1;
 
 #[derive(Debug)]
@@ -233,6 +235,7 @@ fn search_finds_violation_when_any_safety_check_is_disabled() {
     let find_violation = |clause: Clause, disabled: Option<Clause>| {
         let (network, disturbances) = scenario_for(clause);
         let world = network.world();
+        // The production code skips the check that this test-only switch names.
         REMOVED.set(disabled);
         let outcome = search(world, disturbances, up_to(disturbances.len()));
         REMOVED.set(None);

@@ -3,6 +3,10 @@
 //! A test picks a starting [`Network`](super::fixtures::Network), applies [`Disturbance`]s with `after`, and checks the
 //! result. `Generated` and `Written` are the two kinds of quorum set. Each validator has a volume snapshot from shortly
 //! after its first start, and the last validator's snapshot is the newest. `oracle.head` is the newest closed ledger.
+//!
+//! Validator 3 is named `v3` and has the key `K03`. `These(0b101)` selects validators 0 and 2. The remedy `Repair`
+//! ends outages, partitions and pauses, `BringBack` applies and resumes all validators, and `EditSets` gives all the
+//! same written set. The `Display` of [`Remedy`] describes the rest.
 
 use super::disturbance::Disturbance::{self, *};
 use super::disturbance::EARLIER_LENGTH;
@@ -202,6 +206,7 @@ fn validators_with_written_sets_keep_running_when_comparison_needs_the_user() {
 #[test]
 fn generated_quorum_set_is_kept_when_all_validators_are_suspended_in_turn() {
     let mut world = Running(4, Generated).world();
+    // The window must outlast the tick between two suspensions, so that the operator treats them as one change.
     world.options.change_window *= 2;
 
     for index in 0..4 {
@@ -932,6 +937,7 @@ fn lagging_validator_is_restarted_once_unless_restarts_are_paused() {
         let pods_before = world.pods_created;
         world.instances[3].is_lagging = true;
 
+        // One ledger closes per tick. A validator at most 90 ledgers behind can catch up from its peers.
         world.run(80);
         assert_eq!(
             world.pods_created, pods_before,

@@ -3,6 +3,7 @@
 //! The world runs until nothing changes (it is *at rest*), the user applies the *remedy* that the status suggests, and
 //! this repeats until all validators vote. No state may contain a fork that the operator could have prevented (rule
 //! R13) or an overwritten checkpoint (R16), and the remedies must lead to a healthy network (R14).
+//! The rules are listed in docs/architecture.md.
 //!
 //! A change is detected by the world's *fingerprint*, a hash that ignores times and UIDs. The `oracle` knows the
 //! network's true history, and a `tip` is the last ledger on a volume.
