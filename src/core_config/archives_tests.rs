@@ -220,6 +220,7 @@ fn config_lists_local_archive_first_then_archives_served_by_peers() {
 
     let config = config_with_group_archives(&node, Some(&list), &json!({}));
 
+    // The peers begin after `n/b` and wrap around. `n/d` serves no archive.
     assert_eq!(archive_names(&config), ["volume", "peer-c", "peer-o-a", "peer-a"]);
     let get_command = |name: &str| config["HISTORY"][name]["get"].as_str().unwrap().to_owned();
     assert_eq!(get_command("volume"), "cp /data/history/{0} {1}");
@@ -323,7 +324,11 @@ fn put_command_of_volume_archive_replaces_file_atomically() {
     let downloaded = std::io::read_to_string(download).unwrap();
     assert_eq!(downloaded, "old", "a download in progress gets the whole old file");
     assert_eq!(std::fs::read_to_string(path("state.json")).unwrap(), "newer");
-    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 2);
+    assert_eq!(
+        std::fs::read_dir(directory.path()).unwrap().count(),
+        2,
+        "no temporary file is left"
+    );
 }
 
 #[test]

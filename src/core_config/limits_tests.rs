@@ -25,6 +25,7 @@ fn count_tables(value: &Value) -> usize {
 fn text_with_too_many_tables_values_or_tokens_is_refused() {
     let long_dotted_key = format!("k%{}=1\n", ".a".repeat(70));
 
+    // The limits are 5,000 tables, 30,000 values and 180,000 tokens. Each dot in a key opens a table.
     for (case, piece, count, exceeded_limit) in [
         ("long dotted keys", long_dotted_key.as_str(), 3300, "tables"),
         ("quoted dotted keys", "k% . 'a' . \"b\" = 1\n", 2600, "tables"),

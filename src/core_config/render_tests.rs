@@ -78,6 +78,7 @@ fn known_peers_has_no_duplicates_and_omits_the_validator_itself() {
 
     let config = render(&sources, &seed(1)).unwrap();
 
+    // `core.example` once, and the three other members.
     assert_eq!(known_peers(&config).len(), 4, "{config}");
     assert!(
         !config.contains("10.244.0.1\"") && !config.contains("10.244.0.1:"),

@@ -65,6 +65,7 @@ fn unknown_key_is_accepted_only_for_release_newer_than_key_table() {
 
 #[test]
 fn unknown_key_gets_warning_only_when_it_is_accepted() {
+    // Only the first key can be new: the second is known, and no release has lower-case keys.
     let text = "KEY_OF_TOMORROW=1\nLOG_COLOR=true\nlog_color=1";
 
     assert_eq!(key_warnings(text, Keys::of("99.0.0")).len(), 1);

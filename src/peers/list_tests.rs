@@ -35,6 +35,7 @@ fn parse_skips_invalid_and_duplicate_entries() {
     let (parsed, warnings) = PeerList::parse_noting(&text.to_string()).unwrap();
 
     assert_eq!(parsed.members, peer_list(3).members[2..]);
+    // The duplicate is dropped without a warning.
     assert_eq!(warnings.len(), 3, "{warnings:?}");
     assert!(warnings.iter().all(|warning| !warning.contains(char::is_control)));
 }

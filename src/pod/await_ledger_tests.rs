@@ -1,5 +1,8 @@
 //! Tests the `await-ledger` init container: when it reports its volume and waits for a start permit, and what it then
 //! prepares for stellar-core.
+//!
+//! The file `marker` records the volume name for which a permit was last accepted. Under any other name, the volume is
+//! *unverified*. The container then exits once with a report, and waits for a permit when it runs again.
 
 use futures::FutureExt as _;
 use serde_json::json;
@@ -192,6 +195,7 @@ async fn validator_far_behind_first_catches_up_to_the_last_checkpoint() {
     let full = "CATCHUP_COMPLETE=true\n";
 
     // The target is the argument of `stellar-core catchup`: a checkpoint, and how many ledgers to replay.
+    // Peers can fill a gap of up to 90 ledgers. The first checkpoint, 63, is always replayed in full.
     for (case, volume_ledger, network_ledger, setting, target) in [
         ("empty volume", 1, Some(149), "", Some("127/0\n")),
         ("only one checkpoint exists", 1, Some(110), "", Some("63/max\n")),
@@ -297,6 +301,8 @@ async fn same_pod_continues_restore_after_reboot_although_backup_grew() {
 
 impl Pod {
     /// Starts the pod at `ledger` with `MAX_SLOTS_TO_REMEMBER=configured`. Returns the value that stellar-core gets.
+    ///
+    /// The default is 120, which a pod lowers to 92 on a new volume: see `core_config/remembered_ledgers.rs`.
     fn remembered_ledgers(&mut self, configured: u32, ledger: u32, role: Role) -> u32 {
         self.command.step = Some(Step::Wait);
         self.write_config(1);
@@ -403,6 +409,7 @@ fn restores_votes(written_with: u32, read_with: u32, newest: u32, gap: u32) -> b
 /// Followers of older releases (adc9470) fetch no checkpoint unless they are over 90 ledgers behind.
 #[tokio::test]
 async fn source_remembers_votes_for_a_follower_up_to_90_ledgers_behind() {
+    // Tries a halt at each of 121 consecutive ledgers, and counts those after which the follower lacks a vote.
     let count_stalls = |written_with, read_with, gap| {
         (200..321)
             .filter(|newest| !restores_votes(written_with, read_with, *newest, gap))

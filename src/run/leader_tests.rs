@@ -158,6 +158,7 @@ async fn leadership_survives_single_hanging_renewals_but_not_a_series() {
 
     assert!(time_as_leader(&[3, 7]).await >= hour);
 
+    // Renewals are 3 s apart, and the second is the last that succeeds.
     let last_renewal = Duration::from_secs(6);
     let lost_after = time_as_leader(&[3, 4, 5, 6, 7, 8, 9]).await;
     assert!(lost_after > last_renewal, "{lost_after:?}");
@@ -169,6 +170,7 @@ async fn leadership_survives_single_hanging_renewals_but_not_a_series() {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_survives_a_slow_api_server() {
+    // Each response takes longer than the 3 s between renewals, but less than the 5 s allowed for one attempt.
     let election = mock_election(Duration::from_millis(3400), &[]);
     let mut terms = 0;
     let work = || {

@@ -120,7 +120,7 @@ impl Cluster {
         self.world.reconcile(&id, fault)
     }
 
-    /// Lets Kubernetes act, and asserts that pods of different StatefulSets never share a seed (R11).
+    /// Lets Kubernetes act, and asserts that no two StatefulSets' pods share a seed (R11 in docs/architecture.md).
     fn run_kubernetes(&mut self) {
         self.world.advance(3_000);
 

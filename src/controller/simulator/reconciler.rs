@@ -245,7 +245,7 @@ impl World {
 
 /// Applies a write, and returns `false` on a conflict.
 ///
-/// Panics if the write deletes anything (rule R12) or changes an unmanaged object (rule R7).
+/// Panics if the write deletes anything or changes an unmanaged object (R12 and R7 in docs/architecture.md).
 fn apply<K>(store: &mut Store<K>, id: &NodeId, write: &Write, now: Millis) -> bool {
     let is_foreign = store
         .get(id)

@@ -104,7 +104,7 @@ fn template_refused_for_one_validator_does_not_delay_others() {
     assert_eq!(world.template_versions(), [0, 1, 1, 1].map(Good));
     world.assert_voter_count(4);
 
-    // The short wait of a quick run also passes the rollout deadline.
+    // Wait past the rollout deadline: 6 more minutes in a quick run, and 50 in an exhaustive one.
     world.run_minutes(case_count(6, 50));
     assert!(!world.is_stalled());
 
@@ -122,7 +122,7 @@ fn template_refused_for_non_voter_does_not_keep_slot_from_voters() {
     world.add_validator();
     world.host(4).unready_until = FOREVER;
     world.host(4).refuses_template_changes = true;
-    world.run_minutes(11);
+    world.run_minutes(11); // Longer than `--join-wait`.
 
     world.set_version(Good(1));
     world.run_minutes(10);

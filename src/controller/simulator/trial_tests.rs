@@ -50,6 +50,7 @@ fn version_that_hangs_while_pod_is_still_ready_reaches_one_validator() {
     }
 }
 
+/// A pod can stay Ready for 45 s after its last ledger. The ranges allow for the delay until the next restart.
 #[test]
 fn trial_lasts_min_ready_plus_45_seconds_if_sidecar_is_unreachable() {
     for (case, are_sidecars_unreachable, expected) in [("reachable", false, 30..40), ("unreachable", true, 75..95)] {
@@ -65,6 +66,7 @@ fn trial_lasts_min_ready_plus_45_seconds_if_sidecar_is_unreachable() {
 
 #[test]
 fn trial_of_generated_set_takes_two_ledgers_unless_user_sets_min_ready() {
+    // Any value other than the default counts as set by the user.
     for (case, min_ready, expected) in [("default", DEFAULT_MIN_READY, 5..20), ("set by the user", 31, 31..41)] {
         let mut world = network_with_min_ready(min_ready);
         world.apply_event(Event::AddValidator);

@@ -138,7 +138,7 @@ proptest! {
         finish_with_suggested_commands(&mut world);
         world.run_seconds(100);
 
-        // An unrelated annotation triggers another cycle.
+        // An unrelated annotation triggers another cycle, which must write nothing (R6 in docs/architecture.md).
         let writes_before = world.operator.writes;
         world.annotate(0, "unrelated", &json!("change"));
         world.run_seconds(20);

@@ -29,6 +29,7 @@ fn four_pod_networks() -> [World; 2] {
     four_pod_networks_with(|_| {})
 }
 
+/// `restarts` counts all restarts by the operator since the network was built.
 #[track_caller]
 fn assert_finishes_with_total_restarts(world: &mut World, restarts: usize) {
     world.assert_rollout_finishes();
@@ -80,6 +81,7 @@ fn bad_version_reaches_one_pod_and_can_be_reverted_after_deadline() {
             world.assert_pods_running(Good(0), 3);
             assert_status_reason(&world, reason);
 
+            // The broken pod restarts a second time, and the others not at all.
             world.set_version(Good(0));
             assert_finishes_with_total_restarts(&mut world, 2);
         }
@@ -138,6 +140,7 @@ fn bad_version_does_not_spread_when_it_halts_network_of_three() {
         world.assert_pods_running(Good(0), 2);
     }
 
+    // Each bad version has cost one restart, and the good one restarts all three pods.
     world.set_version(Good(1));
     assert_finishes_with_total_restarts(&mut world, 5);
 }
@@ -260,6 +263,7 @@ fn requested_restart_waits_for_pause_then_restarts_each_pod_once() {
 #[test]
 fn restarts_are_over_a_minute_apart_only_on_public_network() {
     let private_gap = validator_restart_gap(PRIVATE);
+    // On a public network, `--rollout-spacing` applies as well as `--min-ready`.
     let public_gap = validator_restart_gap("testnet");
 
     assert!(private_gap < 60, "{private_gap} s");
@@ -280,7 +284,7 @@ fn watchers_restart_one_at_a_time_and_are_left_out_of_budget() {
     // Unlike a validator, a watcher does not wait for a poll of its ledger, which takes one more step of 5 s.
     assert_eq!(min_seconds_between_restarts(&world), validator_restart_gap(PRIVATE) - 5);
     let budget = world.api.budgets.all.values().next().unwrap();
-    assert_eq!(budget["spec"]["minAvailable"], 4);
+    assert_eq!(budget["spec"]["minAvailable"], 4, "all validators but one");
 }
 
 #[test]

@@ -283,7 +283,9 @@ impl World {
         self.cycle_if_due();
     }
 
-    /// Runs until nothing more happens without the user. Panics after an hour, which indicates a restart loop (R2).
+    /// Runs until nothing more happens without the user.
+    ///
+    /// Panics after an hour, which indicates a restart loop (R2 in docs/architecture.md).
     pub(super) fn settle(&mut self) {
         let start = self.now;
         self.changed = start;

@@ -143,7 +143,7 @@ fn remove_pod_of_a(snapshot: &mut Snapshot) {
     snapshot.validators[0].pod = None;
 }
 
-/// A checkpoint is due within 360 s of the start.
+/// A checkpoint is due within 360 s of the start: at second 1001 after a start at 641.
 #[test]
 fn voting_reason_is_catching_up_until_next_checkpoint_is_due() {
     let plan = plan_with_a_behind(641, |_| {});

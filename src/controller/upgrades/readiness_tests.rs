@@ -1,4 +1,6 @@
 //! Tests that the vote for a newer protocol waits until all nodes are Ready with a release that supports it.
+//!
+//! An empty volume reports ledger 1 and protocol 0. A validator without a report has an unreachable sidecar.
 
 use serde_json::{Value, json};
 
@@ -154,6 +156,7 @@ fn vote_for_newer_protocol_waits_until_all_nodes_are_ready_and_restarted() {
             "{desired}: {message}"
         );
 
+        // A restart in another namespace does not delay the vote.
         cluster.restart_in("another-tenant");
         assert_eq!(cluster.vote(), Some(28), "{desired}");
 

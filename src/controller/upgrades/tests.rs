@@ -158,7 +158,7 @@ fn upgraded_condition_follows_sidecar_reports_and_survives_restart() {
     let mut world = World::new(PRIVATE, &json!({ "protocolVersion": "Newest" }));
     assert_eq!(world.settled_reason(), UpgradedReason::NotReported);
 
-    // The sidecar responds, but has not read the vote yet.
+    // The sidecar responds, but has not read the vote yet. A reminder makes the kubelet refresh the vote's file.
     world.report(0, None);
     assert_eq!(world.plan().reminders.len(), 1);
 

@@ -32,6 +32,7 @@ fn plan(stored: &Value, old: &Value) -> Plan {
     let mut set = merge_at(stored.clone(), "", &state);
     let mut objects = Objects::default();
     for ordinal in 0..2 {
+        // The pod has voted since the template changed, so the change is no repair.
         set = annotated(
             set,
             &record_name(labels::PROVEN, ordinal),
@@ -108,7 +109,8 @@ fn template_that_changes_ledger_location_waits_for_approval() {
         assert_eq!(slot_holder(&plan(&accepting_loss, &old)), None, "{case}");
 
         let (_, hash) = message_of_pod_0(&waiting).split_once("approve-restart=").unwrap();
-        let approved = annotated(stored, labels::APPROVE_RESTART, &hash[..12]);
+        let hash_length = 12;
+        let approved = annotated(stored, labels::APPROVE_RESTART, &hash[..hash_length]);
         assert_eq!(slot_holder(&plan(&approved, &old)), Some("a-0"), "{case}");
     }
 }

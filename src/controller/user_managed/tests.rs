@@ -1,4 +1,6 @@
 //! Tests what the operator plans for user-managed nodes, starting from their admitted StatefulSets and their pods.
+//!
+//! A peer list is *undelivered* if a node is behind, and its sidecar has not received the list.
 
 use std::sync::Arc;
 

@@ -11,8 +11,9 @@ const ACCEPTED: &str = "";
 /// Each case is a `coreConfig`, a version of stellar-core, and a part of the only problem that is expected.
 #[track_caller]
 fn assert_problems(cases: &[(&str, &str, &str)]) {
+    let has_external_database = false;
     for &(text, version, expected) in cases {
-        let problems = check::core_config_problems(text, Keys::of(version), false).into_vec();
+        let problems = check::core_config_problems(text, Keys::of(version), has_external_database).into_vec();
 
         assert_only_message((text, version), &problems, (expected != ACCEPTED).then_some(expected));
     }

@@ -1,4 +1,6 @@
 //! Tests which quorum sets are accepted or refused, and how many failures they tolerate.
+//!
+//! `K1` to `K9` stand for public keys. `flat_set(n)` has `n` validators and the default threshold of 67 %.
 
 use stellar_strkey::ed25519::PublicKey;
 

@@ -1,10 +1,15 @@
 //! Tests when `VotingJudge` counts a validator as voting, for scripted polls of `/info` and for simulated networks.
+//!
+//! A validator votes if it is in sync, has a peer, and was seen to close a ledger in real time in the last 33 s.
 
 use proptest::prelude::*;
 use serde_json::json;
 
 use crate::pod::health::fixtures::{RECORDED_INFO, info_body};
 use crate::pod::health::voting::*;
+
+/// The validator is not declared to be a quorum by itself.
+const NOT_ALONE: bool = false;
 
 /// Merges `changes` into the `info` object of a response body.
 fn patched(body: &str, changes: &Value) -> String {
@@ -75,7 +80,7 @@ type Row = (u64, Poll, Result<u64, &'static str>);
 
 #[track_caller]
 fn assert_verdicts(case: &str, rows: &[Row]) {
-    let mut judge = VotingJudge::new(false);
+    let mut judge = VotingJudge::new(NOT_ALONE);
     for (second, poll, expected) in rows {
         let verdict = judge_poll(&mut judge, seconds(*second), poll);
         let matches = match (&verdict, expected) {
@@ -102,7 +107,7 @@ fn assert_verdicts_after_voting(case: &str, rows: &[Row]) {
 
 #[test]
 fn recorded_info_counts_as_voting_once_its_ledger_advances() {
-    let mut judge = VotingJudge::new(false);
+    let mut judge = VotingJudge::new(NOT_ALONE);
     assert!(judge.answer(seconds(0), RECORDED_INFO).at(seconds(0)).is_err());
 
     let next = RECORDED_INFO.replace("\"num\" : 8", "\"num\" : 9");
@@ -179,7 +184,7 @@ fn catch_up_reason_quotes_the_status_on_one_line() {
     let mut waiting: Value = serde_json::from_str(&info_body("Catching up", 39, 200, 3)).unwrap();
     waiting["info"]["status"] = json!(["Catching up to ledger 65:\nWaiting for trigger ledger: 39/65"]);
 
-    let verdict = VotingJudge::new(false).answer(seconds(0), &waiting.to_string());
+    let verdict = VotingJudge::new(NOT_ALONE).answer(seconds(0), &waiting.to_string());
 
     let reason = "catching up, ledger 39: Catching up to ledger 65:Waiting for trigger ledger: 39/65";
     assert_eq!(verdict, Verdict::NotVoting(reason.to_owned()));
@@ -353,7 +358,7 @@ fn voting_stops_when_scp_queue_is_more_than_four_ledgers_ahead() {
 
 #[test]
 fn scp_queue_of_a_healthy_validator_is_polled_every_15_seconds() {
-    let mut judge = VotingJudge::new(false);
+    let mut judge = VotingJudge::new(NOT_ALONE);
     let mut polled_at = Vec::new();
 
     for second in 0..60 {
@@ -370,10 +375,11 @@ fn scp_queue_of_a_healthy_validator_is_polled_every_15_seconds() {
 
 #[test]
 fn voting_verdict_expires_without_another_poll() {
-    let mut judge = VotingJudge::new(false);
+    let mut judge = VotingJudge::new(NOT_ALONE);
     judge.answer(seconds(0), &info_body("Synced!", 100, 2, 3));
     let verdict = judge.answer(seconds(10), &info_body("Synced!", 101, 4, 3));
 
+    // The verdict lasts 33 s from the poll at second 10.
     assert_eq!(verdict.at(seconds(42)), Ok(101));
     assert!(verdict.at(seconds(43)).unwrap_err().contains("is not responding"));
 }
@@ -381,7 +387,7 @@ fn voting_verdict_expires_without_another_poll() {
 #[test]
 fn process_without_start_time_is_forgotten_after_a_timeout() {
     let undated = |ledger| info_body("Synced!", ledger, 1, 3).replace("startedOn", "x");
-    let mut judge = VotingJudge::new(false);
+    let mut judge = VotingJudge::new(NOT_ALONE);
     judge.answer(seconds(0), &undated(100));
     assert_eq!(judge.answer(seconds(1), &undated(101)).at(seconds(1)), Ok(101));
 
@@ -408,7 +414,7 @@ fn validator_votes_without_a_peer_if_its_quorum_set_has_one_key() {
         ("only key is missing", 0, 1, 0, false),
     ] {
         let quorum = json!({ "quorum": { "qset": { "agree": agree, "missing": missing, "delayed": delayed } } });
-        let mut judge = VotingJudge::new(false);
+        let mut judge = VotingJudge::new(NOT_ALONE);
 
         judge.answer(seconds(0), &patched(&info_body("Synced!", 7, 1, 0), &quorum));
         let verdict = judge.answer(seconds(5), &patched(&info_body("Synced!", 8, 1, 0), &quorum));
@@ -451,7 +457,7 @@ impl Network {
     /// Polls once a second from `offset` until `end`, and returns each poll's time and whether the validator votes.
     /// Polls within the `(from, to)` spans of `outages` time out.
     fn verdicts(&self, offset: u64, end: u64, outages: &[(u64, u64)]) -> Vec<(u64, bool)> {
-        let mut judge = VotingJudge::new(false);
+        let mut judge = VotingJudge::new(NOT_ALONE);
         let moments = (0..end / 1000).map(|second| second * 1000 + offset);
         let verdicts = moments.filter_map(|now| {
             let (number, age) = self.at(now)?;

@@ -77,6 +77,7 @@ fn prune_keeping(dir: &TempDir, kept_ledgers: u32) -> Result<usize, PruneError> 
 
 #[test]
 fn pruned_archive_equals_an_archive_that_began_later() {
+    // A checkpoint is deleted if it is more than `kept_ledgers` before the newest, 1087. For 63, the distance is 1024.
     for (kept_ledgers, expected_count) in [(u32::MAX, 0), (1024, 0), (1023, 1), (512, 2), (0, 4)] {
         for batch_size in [1, BATCH_SIZE] {
             let case = format!("keep {kept_ledgers} ledgers, batches of {batch_size}");
@@ -127,6 +128,7 @@ fn prune_finishes_an_interrupted_pass_and_keeps_unrelated_files() {
         write(dir.path(), unrelated, "", 1);
         write(expected.path(), unrelated, "", 1);
     }
+    // The interrupted pass has deleted one file of checkpoint 319 (0x13f).
     fs::remove_file(dir.path().join("scp/00/00/01/scp-0000013f.xdr.gz")).unwrap();
 
     assert_eq!(prune_keeping(&dir, 512).unwrap(), 2);

@@ -27,9 +27,10 @@ pub(super) static FORK: LazyLock<History> = LazyLock::new(|| History::forked_aft
 impl History {
     /// Returns a history that equals [`MAIN`] up to the ledger `fork`.
     pub(super) fn forked_after(fork: u32) -> Self {
+        let (checkpoint_length, bucket_levels) = (8, 3);
         Self::new(Synthetic {
             fork,
-            ..Synthetic::new(8, 3)
+            ..Synthetic::new(checkpoint_length, bucket_levels)
         })
     }
 

@@ -24,6 +24,15 @@ if test "$EXIT" != 0; then echo half >history/.well-known/stellar-history.json; 
 mkdir -p history/.well-known && echo state >history/.well-known/stellar-history.json
 "#;
 
+/// The root state that a successful `new-hist` writes.
+pub(super) const COMPLETE_STATE: &str = "state\n";
+/// The root state that a failing `new-hist` leaves, if `history/.well-known` exists.
+pub(super) const PARTIAL_STATE: &str = "half\n";
+/// The marker that exists while `new-hist` initialises the archive on the volume.
+pub(super) const NEW_HIST_BEGUN: &str = ".history-begun";
+/// The pattern for [`Pod::fail_downloads`] that matches every path.
+pub(super) const ALL_PATHS: &str = ".";
+
 /// A `get` command that fails for paths that match the file `failing`. If the file `once` exists, it fails only once.
 const FETCH: &str = "#!/bin/sh\n\
     if test -e failing && echo \"$1\" | grep -qf failing; then test -e once && rm failing; exit 22; fi\n\
@@ -89,12 +98,22 @@ impl Pod {
         self.write("failing", pattern);
     }
 
+    /// Makes the failure from [`Self::fail_downloads`] end after one download.
+    pub(super) fn fail_only_once(&self) {
+        self.write("once", "");
+    }
+
+    pub(super) fn allow_downloads(&self) {
+        fs::remove_file(self.path("failing")).unwrap();
+    }
+
     /// Makes the archive end at `checkpoint`. `passphrase` is JSON.
     pub(super) fn publish(&self, checkpoint: u32, passphrase: &str) {
         let state = format!("{{\n  \"currentLedger\": {checkpoint},\n  \"networkPassphrase\": {passphrase}\n}}");
         self.set_root_state(&state);
     }
 
+    /// The volume is verified while the pod's volume name equals the one in `.ledger-compared`, which is `first`.
     pub(super) fn set_unverified(&self, is_unverified: bool) {
         self.write(
             "../etc/stellar/start/volume",

@@ -1,12 +1,18 @@
 //! Tests how a starting pod initialises and checks its history archive, and that it never overwrites existing history.
 //!
 //! The archive is either on the volume, or *external*: reached through the user's `get` and `put` commands.
+//! Its *root state* is the file that names its newest checkpoint. The pod's volume is verified and at ledger 6399.
+//!
+//! An *unverified* volume (new, restored or resumed) needs a *start permit* from the operator. The init container
+//! passes what it has read to the main container in a file, the *handover*.
 
 use std::fs;
 
 use serde_json::{Value, json};
 
-use super::archive_fixtures::{PASSPHRASE, external_archive, pod_with, volume_archive};
+use super::archive_fixtures::{
+    ALL_PATHS, COMPLETE_STATE, NEW_HIST_BEGUN, PARTIAL_STATE, PASSPHRASE, external_archive, pod_with, volume_archive,
+};
 use super::fixtures::Pod;
 use crate::core_config::Database;
 use crate::pod::history::layout::ROOT_STATE;
@@ -28,19 +34,20 @@ fn volume_archive_is_initialised_only_once() {
         pod.all_calls(),
         ["new-hist volume --conf /config/stellar-core.cfg --console"]
     );
-    assert_eq!(pod.root_state(), "state\n");
+    assert_eq!(pod.root_state(), COMPLETE_STATE);
 }
 
 #[test]
 fn failed_initialisation_is_retried_at_the_next_start() {
     let pod = pod_with(&volume_archive());
+    // With this directory, the failing `new-hist` leaves a partial root state.
     fs::create_dir_all(pod.path("history/.well-known")).unwrap();
 
     assert!(!pod.starts_with(CORE_FAILS) && !pod.starts_with(CORE_FAILS));
-    assert_eq!(pod.root_state(), "half\n");
+    assert_eq!(pod.root_state(), PARTIAL_STATE);
 
     assert!(pod.starts() && pod.starts());
-    assert_eq!((pod.all_calls().len(), pod.root_state().as_str()), (3, "state\n"));
+    assert_eq!((pod.all_calls().len(), pod.root_state().as_str()), (3, COMPLETE_STATE));
 }
 
 #[test]
@@ -74,7 +81,7 @@ fn deleted_volume_archive_is_initialised_again() {
 
     fs::remove_dir_all(pod.path("history")).unwrap();
     assert!(pod.starts());
-    assert_eq!((pod.all_calls().len(), pod.root_state().as_str()), (2, "state\n"));
+    assert_eq!((pod.all_calls().len(), pod.root_state().as_str()), (2, COMPLETE_STATE));
 }
 
 #[test]
@@ -102,6 +109,7 @@ fn external_archive_is_initialised_only_once() {
 fn interrupted_initialisation_of_external_archive_is_repeated() {
     let pod = pod_with(&external_archive());
     assert!(!pod.starts_with(CORE_FAILS));
+    // `new-hist` got as far as the state file of ledger 0, but the root state is still missing.
     pod.write(&format!("history/{INITIAL_STATE}"), PUBLISHED);
 
     assert!(pod.starts());
@@ -113,8 +121,8 @@ fn interrupted_initialisation_of_external_archive_is_repeated() {
 fn failed_download_never_resets_an_existing_external_archive() {
     for (case, failing_paths, only_once, starts) in [
         ("no failure", None, false, true),
-        ("one download fails", Some("."), true, true),
-        ("all downloads fail", Some("."), false, false),
+        ("one download fails", Some(ALL_PATHS), true, true),
+        ("all downloads fail", Some(ALL_PATHS), false, false),
         ("only the root state fails", Some("stellar-history"), false, false),
     ] {
         let pod = pod_with(&external_archive());
@@ -125,7 +133,7 @@ fn failed_download_never_resets_an_existing_external_archive() {
             pod.fail_downloads(pattern);
         }
         if only_once {
-            pod.write("once", "");
+            pod.fail_only_once();
         }
 
         assert_eq!(pod.starts(), starts, "{case}");
@@ -149,8 +157,9 @@ fn typo_in_get_command_blocks_the_start_and_keeps_the_archive() {
 #[test]
 fn marker_of_an_older_release_skips_the_archive_check() {
     let pod = pod_with(&external_archive());
+    // This marker says that the archive has been checked. Its suffix is a digest of the name and commands.
     pod.write(".history-created-5a7b69f731", "");
-    pod.fail_downloads(".");
+    pod.fail_downloads(ALL_PATHS);
 
     assert!(pod.starts() && pod.all_calls().is_empty());
 }
@@ -228,20 +237,23 @@ fn archive_of_another_network_blocks_the_start() {
 #[test]
 fn only_an_unverified_volume_rereads_the_archive_at_each_start() {
     let pod = pod_with(&external_archive());
+    let not_read = None;
+    let unreadable = Some(None);
+    let ends_at = |checkpoint: u32| Some(Some(checkpoint));
     let start_and_report_checkpoint = || {
         assert!(pod.starts());
         pod.handover().checkpoints.remove("far")
     };
-    assert_eq!(start_and_report_checkpoint(), Some(Some(0)), "first start");
+    assert_eq!(start_and_report_checkpoint(), ends_at(0), "first start");
 
     pod.publish(9_983, PASSPHRASE);
-    assert_eq!(start_and_report_checkpoint(), None, "verified volume");
+    assert_eq!(start_and_report_checkpoint(), not_read, "verified volume");
 
     pod.set_unverified(true);
-    assert_eq!(start_and_report_checkpoint(), Some(Some(9983)), "unverified volume");
+    assert_eq!(start_and_report_checkpoint(), ends_at(9_983), "unverified volume");
 
-    pod.fail_downloads(".");
-    assert_eq!(start_and_report_checkpoint(), Some(None), "unreadable archive");
+    pod.fail_downloads(ALL_PATHS);
+    assert_eq!(start_and_report_checkpoint(), unreadable, "unreadable archive");
 }
 
 #[test]
@@ -256,15 +268,20 @@ fn archive_ahead_of_the_volume_blocks_only_a_verified_volume() {
 
 #[test]
 fn archive_ahead_of_an_unverified_volume_is_offered_for_restore() {
+    let not_offered = None;
+    let unusable = Some(None);
+    let restores_to = |ledger: u32| Some(Some(ledger));
+
     // The fake stellar-core's ledger hashes differ from the archive's, so any ledger after genesis is a fork.
     for (case, volume_ledger, offered_ledger, is_foreign) in [
-        ("empty volume", 1, Some(Some(39)), false),
-        ("forked volume", 20, Some(None), true),
-        ("volume is not behind", 39, None, false),
+        ("empty volume", 1, restores_to(39), false),
+        ("forked volume", 20, unusable, true),
+        ("volume is not behind", 39, not_offered, false),
     ] {
         let pod = pod_with(&external_archive());
         pod.publish(39, PASSPHRASE);
         pod.publish_headers(39);
+        // Checkpoint 23 has the header of ledger 21, which names the hash of ledger 20.
         pod.publish_headers(23);
         pod.set_ledger(volume_ledger);
         pod.set_unverified(true);
@@ -309,24 +326,27 @@ fn start_permit_is_void_if_archive_grew_past_volume_since_the_report() {
         pod.set_unverified(true);
         assert!(pod.starts(), "{case}");
         pod.publish(new_checkpoint, PASSPHRASE);
-        pod.fail_downloads(if downloads_fail { "." } else { "nothing" });
+        if downloads_fail {
+            pod.fail_downloads(ALL_PATHS);
+        }
         pod.is_initialised = true;
 
         assert_eq!(pod.starts(), starts, "{case}");
 
         if starts {
             // A restarted container accepts later checkpoints, which this validator may have published itself.
+            // Clearing `has_run` makes the container check the archive again.
             pod.publish(6_527, PASSPHRASE);
             pod.edit_handover(|handover| handover.has_run = false);
             assert!(pod.starts(), "{case}: restart");
         } else {
             // The permit stays void while the archive is unreadable.
-            pod.fail_downloads(".");
+            pod.fail_downloads(ALL_PATHS);
             pod.assert_blocked("another validator has published");
             assert!(pod.all_calls().is_empty(), "{case}");
 
             // The permit has marked the volume as verified, but the next pod is blocked too.
-            fs::remove_file(pod.path("failing")).unwrap();
+            pod.allow_downloads();
             pod.set_unverified(false);
             pod.is_initialised = false;
             pod.assert_blocked("goes up to ledger 6463");
@@ -352,13 +372,14 @@ fn restore_sets_publish_queue_aside_and_is_retried_until_it_succeeds() {
 
 #[test]
 fn truncated_root_state_is_never_replaced() {
+    // A new external archive must be readable. On the volume, a damaged state does not keep the validator from voting.
     let truncated = r#"{"version": 1, "currentLedger": 6399, "netw"#;
     for (case, config, starts) in [
         ("external", external_archive(), false),
         ("on volume", volume_archive(), true),
     ] {
         let pod = pod_with(&config);
-        pod.write(".history-begun", "");
+        pod.write(NEW_HIST_BEGUN, "");
         pod.set_root_state(truncated);
 
         assert_eq!(pod.starts(), starts, "{case}");

@@ -11,6 +11,17 @@ const POSTGRES: Database<'_> = Database::Given("postgresql://host=db");
 
 /// The content of the user's files. As `stellar.db`, it is the only content that `offline-info` can open.
 pub(super) const USER_DATA: &str = "theirs";
+/// As `stellar.db`, this is the only content that `upgrade-db` accepts.
+pub(super) const OLD_RELEASE_DATA: &str = "old";
+
+/// The marker that is written before `new-db` runs.
+pub(super) const BEGUN_MARKER: &str = ".database-begun";
+/// The marker of a volume that has been started before.
+pub(super) const READY_MARKER: &str = ".database-created";
+
+/// Table counts for [`postgres`].
+pub(super) const NO_TABLES: u32 = 0;
+pub(super) const SOME_TABLES: u32 = 9;
 
 /// A fake stellar-core that logs its calls. Its `new-db` deletes what that of stellar-core 27.1 deletes.
 const STELLAR_CORE: &str = r#"#!/bin/sh
@@ -41,6 +52,7 @@ impl Pod {
         self.write("../tables", &count.to_string());
     }
 
+    /// Sets the table comment that names the database's owner. The pod under test is `StellarNode 1`.
     pub(super) fn set_owner_record(&self, text: &str) {
         self.write("../comment", text);
     }

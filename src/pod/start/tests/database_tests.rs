@@ -5,18 +5,14 @@ use std::fs;
 
 use serde_json::json;
 
-use super::database_fixtures::{USER_DATA, postgres, sqlite, sqlite_named_by_secret};
+use super::database_fixtures::{
+    BEGUN_MARKER, NO_TABLES, OLD_RELEASE_DATA, READY_MARKER, SOME_TABLES, USER_DATA, postgres, sqlite,
+    sqlite_named_by_secret,
+};
 use super::fixtures::Pod;
-
-/// The marker that is written before `new-db` runs.
-const BEGUN_MARKER: &str = ".database-begun";
-/// The marker of a volume that has been started before.
-const READY_MARKER: &str = ".database-created";
 
 /// As `stellar.db`, this content makes `new-db` fail unless the file has been moved away.
 const BROKEN_DATA: &str = "broken";
-/// As `stellar.db`, this is the only content that `upgrade-db` accepts.
-const OLD_RELEASE_DATA: &str = "old";
 
 /// Makes `new-db` fail after it has written its files and tables.
 const NEW_DB_FAILS_LATE: (&str, &str) = ("EXIT", "1");
@@ -44,7 +40,7 @@ fn assert_kept(pod: &Pod, files: &[&str]) {
 #[test]
 fn database_is_created_once_when_volume_has_only_unrelated_files() {
     let others = ["lost+found/a.db", ".snapshot/hourly/stellar.db", "notes.txt"];
-    for pod in [sqlite(&others), postgres(0, &others)] {
+    for pod in [sqlite(&others), postgres(NO_TABLES, &others)] {
         pod.write("stellar.db", "");
 
         assert!(pod.starts(), "first successful start");
@@ -55,7 +51,7 @@ fn database_is_created_once_when_volume_has_only_unrelated_files() {
 
 #[test]
 fn half_created_database_is_created_again() {
-    for pod in [sqlite(&[]), postgres(0, &[])] {
+    for pod in [sqlite(&[]), postgres(NO_TABLES, &[])] {
         assert!(!pod.starts_with(&[NEW_DB_FAILS_LATE]), "first attempt");
         assert!(!pod.starts_with(&[NEW_DB_FAILS_LATE]), "second attempt");
 
@@ -81,6 +77,7 @@ fn leftovers_of_an_interrupted_first_start_are_set_aside() {
 
         assert!(pod.starts());
 
+        // Only the output of the fake `new-db` is left, without the old write-ahead log.
         assert_eq!(pod.read("stellar.db") + &pod.read("stellar.db-wal"), "made 0\n");
         for file in files {
             assert_eq!(pod.read(&format!(".set-aside/{round}/{file}")), BROKEN_DATA, "{file}");
@@ -126,7 +123,7 @@ fn existing_ledger_is_kept_even_after_an_interrupted_first_start() {
     for files in [&all[..], &all[1..]] {
         let buckets = &files[..files.len() - 2];
         for (extra_file, content) in [("copy.db", USER_DATA), (BEGUN_MARKER, "")] {
-            for (pod, files) in [(sqlite(files), files), (postgres(9, buckets), buckets)] {
+            for (pod, files) in [(sqlite(files), files), (postgres(SOME_TABLES, buckets), buckets)] {
                 pod.write(extra_file, content);
                 pod.set_owner_record("StellarNode 1");
                 pod.set_ledger_state("{}");
@@ -141,7 +138,7 @@ fn existing_ledger_is_kept_even_after_an_interrupted_first_start() {
 
 #[test]
 fn single_bucket_is_set_aside_only_once_postgres_confirms_no_ledger() {
-    let pod = postgres(9, &["buckets/bucket-1.xdr"]);
+    let pod = postgres(SOME_TABLES, &["buckets/bucket-1.xdr"]);
     pod.stop_postgres();
     pod.write(BEGUN_MARKER, "");
     pod.set_owner_record("StellarNode 1");
@@ -179,7 +176,7 @@ fn misplaced_or_incomplete_ledger_files_block_the_start_and_are_kept() {
         assert_kept(&pod, files);
     }
 
-    let pod = postgres(0, &[bucket]);
+    let pod = postgres(NO_TABLES, &[bucket]);
     pod.assert_blocked("has buckets/ but the PostgreSQL database is empty");
     assert_kept(&pod, &[bucket]);
 }
@@ -216,7 +213,7 @@ fn failed_new_db_does_not_mark_foreign_postgres_tables_as_owned() {
     assert!(!confirmed.starts_with(&[(POD_UID, "first"), (CONFIRMED_FOR, "first"), NEW_DB_FAILS_EARLY]));
     confirmed.assert_blocked("12 tables and is not marked");
 
-    let filled_since_the_count = postgres(0, &[]);
+    let filled_since_the_count = postgres(NO_TABLES, &[]);
     filled_since_the_count.set_ledger_state(USER_DATA);
     assert!(!filled_since_the_count.starts_with(&[NEW_DB_FAILS_EARLY]));
     assert_eq!(filled_since_the_count.owner_record(), "");
@@ -226,6 +223,7 @@ fn failed_new_db_does_not_mark_foreign_postgres_tables_as_owned() {
 fn foreign_tables_are_dropped_only_if_the_user_confirms_for_this_pod() {
     for owner in ["", "StellarNode 2"] {
         let pod = postgres(12, &[BEGUN_MARKER]);
+        // The pod's own record would be `StellarNode 1`.
         pod.set_owner_record(owner);
 
         pod.assert_blocked(
@@ -243,45 +241,45 @@ fn foreign_tables_are_dropped_only_if_the_user_confirms_for_this_pod() {
 
 #[test]
 fn unreachable_postgres_blocks_a_new_volume_but_not_a_used_one() {
-    let new = postgres(0, &[]);
+    let new = postgres(NO_TABLES, &[]);
     new.stop_postgres();
     new.assert_blocked("cannot be read");
 
-    let used = postgres(9, &[READY_MARKER]);
+    let used = postgres(SOME_TABLES, &[READY_MARKER]);
     used.stop_postgres();
     assert!(used.starts());
 }
 
 #[test]
 fn volume_with_buckets_is_blocked_until_postgres_shows_tables() {
-    let pod = postgres(0, &["buckets/bucket-1.xdr"]);
+    let pod = postgres(NO_TABLES, &["buckets/bucket-1.xdr"]);
     pod.stop_postgres();
     pod.assert_blocked("cannot be read");
 
     pod.start_postgres();
     pod.assert_blocked("database is empty");
 
-    pod.set_table_count(9);
+    pod.set_table_count(SOME_TABLES);
     assert!(pod.starts());
     assert_kept(&pod, &["buckets/bucket-1.xdr"]);
 }
 
 #[test]
 fn empty_postgres_blocks_a_used_volume_with_buckets() {
-    postgres(0, &["buckets/bucket-1.xdr", READY_MARKER])
+    postgres(NO_TABLES, &["buckets/bucket-1.xdr", READY_MARKER])
         .assert_blocked("has buckets/ but the PostgreSQL database is empty");
 }
 
 #[test]
 fn failed_query_for_the_database_owner_blocks_the_start() {
-    let pod = postgres(9, &[]);
+    let pod = postgres(SOME_TABLES, &[]);
     pod.fail_owner_query();
     pod.assert_blocked("cannot be read");
 }
 
 #[test]
 fn without_psql_start_needs_buckets_and_a_database_core_can_open() {
-    let pod = postgres(9, &[]);
+    let pod = postgres(SOME_TABLES, &[]);
     // The exit code of a wrapper that does not find its program.
     pod.install("psql", "#!/bin/sh\nexit 127");
     pod.assert_blocked("has no psql");
@@ -298,7 +296,7 @@ fn without_psql_start_needs_buckets_and_a_database_core_can_open() {
 fn postgres_is_marked_as_owned_only_if_the_volume_has_all_its_buckets() {
     let [present, missing, empty] = ["a", "b", "0"].map(|digit| digit.repeat(64));
     for (case, second_bucket, is_owned) in [("all buckets", empty, true), ("a bucket is missing", missing, false)] {
-        let pod = postgres(9, &[READY_MARKER, &format!("buckets/bucket-{present}.xdr")]);
+        let pod = postgres(SOME_TABLES, &[READY_MARKER, &format!("buckets/bucket-{present}.xdr")]);
         pod.set_ledger_state(&json!({ "curr": present, "snap": second_bucket }).to_string());
         assert!(pod.starts(), "{case}");
 

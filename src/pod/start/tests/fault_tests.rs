@@ -7,13 +7,13 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use walkdir::WalkDir;
 
-use super::archive_fixtures::{PASSPHRASE, external_archive, pod_with, volume_archive};
-use super::database_fixtures::{USER_DATA, postgres, sqlite};
+use super::archive_fixtures::{NEW_HIST_BEGUN, PASSPHRASE, external_archive, pod_with, volume_archive};
+use super::database_fixtures::{NO_TABLES, SOME_TABLES, USER_DATA, postgres, sqlite};
 use super::fixtures::{Fault, Pod, run_with_fault};
 use crate::pod::start::archive::INITIAL_STATE;
 use crate::util::exhaustive::case_count;
 
-/// Counts the files with the user's data or published history by name, including those that were set aside.
+/// Counts by name the files with the user's data or the history up to ledger 6399, including those set aside.
 fn count_user_files(pod: &Pod) -> BTreeMap<String, usize> {
     let mut found = BTreeMap::new();
     for entry in WalkDir::new(pod.path("..")).into_iter().map(Result::unwrap) {
@@ -91,8 +91,9 @@ proptest! {
         has_ledger: bool,
     ) {
         assert_survives_every_fault(&match has_ledger {
-            true => postgres(9, &[&files[..], &["../state"]].concat()),
-            false => postgres(0, &files),
+            // The file `../state` gives the fake PostgreSQL a ledger.
+            true => postgres(SOME_TABLES, &[&files[..], &["../state"]].concat()),
+            false => postgres(NO_TABLES, &files),
         });
     }
 }
@@ -118,7 +119,7 @@ fn archive_survives_a_fault_at_any_step() {
         println!("config {config}, passphrase {passphrase:?}, unverified: {is_unverified}");
         let pod = pod_with(config);
         pod.set_unverified(is_unverified);
-        pod.write(".history-begun", "");
+        pod.write(NEW_HIST_BEGUN, "");
         if let Some(passphrase) = passphrase {
             pod.publish(6399, passphrase);
             pod.write(&format!("history/{INITIAL_STATE}"), r#"{"currentLedger": 0}"#);

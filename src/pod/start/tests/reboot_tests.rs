@@ -70,6 +70,7 @@ fn reboot_neither_loses_a_permit_task_nor_drops_a_new_vote() {
     let runtime = Runtime::new().unwrap();
     let _entered = runtime.enter();
 
+    // A resume or restore drops the saved vote. A start far behind the network catches up to checkpoint 255.
     // `expected` has the last ledger and the saved vote with which stellar-core finally starts.
     for (role, archive_end, network_ledger, next_role, expected) in [
         (json!("resume"), 63, None, "resume", ["63", ""]),

@@ -47,7 +47,7 @@ fn run_and_interrupt(env: &TestEnv, scratch: &Path, refused_verb: Option<&str>) 
         .kubectl(&["config", "current-context"])
         .expect_success("the context");
     // bash imports this function, so the signal comes while the script collects the output of a command.
-    // It also leaves a PVC that has no owner yet.
+    // It also leaves a PVC that has no owner yet. `k` and `$name` are defined by the script.
     let kubectl = r#"() {
         [[ $* != *" ${REFUSED_VERB:-none} "* ]] && command kubectl "$@" || return 1
         [[ $* == *" apply "* ]] || return 0
@@ -73,6 +73,7 @@ async fn interrupted_script_removes_its_objects_and_says_so() {
 
     let output = run_and_interrupt(&env, scratch.path(), None);
 
+    // 143 is the exit code after SIGTERM.
     assert_eq!(output.status.code(), Some(143), "{output:?}");
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(stdout.contains("its objects and volumes are removed"), "{output:?}");

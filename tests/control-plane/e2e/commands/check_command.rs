@@ -84,5 +84,8 @@ async fn check_accepts_the_same_manifests_as_the_api_server() {
         assert_eq!(check.status.success(), server.success, "{case}:\n{check:?}\n{server:?}");
         accepted += usize::from(server.success);
     }
-    assert_eq!(accepted, 10);
+    assert_eq!(
+        accepted, 10,
+        "ten cases are valid, so refusing everything is no agreement"
+    );
 }

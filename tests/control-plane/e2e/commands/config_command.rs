@@ -33,7 +33,7 @@ async fn config_prints_the_config_file_of_the_pod_without_the_seed() {
         );
         assert!(
             !printed.contains("public-key"),
-            "{name}: unexpected public-key in: {printed}"
+            "{name}: asks for --public-key although the pod has reported its key: {printed}"
         );
 
         // The output equals the pod's file, apart from three keys.

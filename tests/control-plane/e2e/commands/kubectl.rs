@@ -22,7 +22,7 @@ async fn dry_run_and_diff_show_the_result_and_store_nothing() {
     assert_eq!(shown["spec"]["validatorConfig"]["peerPort"], 11625);
     assert!(env.get(NODE).is_none(), "nothing was stored");
 
-    // A dry run also shows a refusal.
+    // A dry run also shows a refusal: 11626 is stellar-core's HTTP port.
     let mut bad = node.clone();
     bad["spec"]["validatorConfig"]["peerPort"] = json!(11626);
     let refused = env.kubectl_with(&dry_run, &bad.to_string());
