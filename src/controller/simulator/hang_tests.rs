@@ -5,7 +5,7 @@
 use super::damage::StartFault;
 use super::events::{Event, Layout};
 use super::fixtures::NetworkBuilder;
-use super::world::Version::Good;
+use super::world::Version::{Crashing, Good};
 use super::world::World;
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::options::{Options, RestartMode};
@@ -196,4 +196,19 @@ fn hung_validator_restarts_with_old_template_while_slot_holder_cannot_start() {
         assert_eq!(world.voter_count(), 3, "{damage:?}\n{}", world.describe());
         assert_eq!(world.template_versions()[1], Good(0), "{damage:?}");
     }
+}
+
+#[test]
+fn status_offers_no_approval_while_the_failed_validator_holds_its_slot() {
+    let mut world = Layout::FourNodes.world();
+    world.set_version(Crashing);
+    world.settle();
+
+    // Validator 1 gets a second slot for its hang, and then has no machine.
+    world.hang_core(1);
+    world.apply_event(Event::Cordon);
+
+    let message = world.assert_held_by("failed change");
+    assert!(message.contains("revert"), "{message}");
+    assert!(!message.contains("approve-restart"), "{message}");
 }
