@@ -49,6 +49,9 @@ impl World {
             }
 
             let is_pruned = self.consensus.pruned.contains(&process.program.version);
+            if is_pruned {
+                self.tally.blocked_versions.insert(process.program.version);
+            }
             let template_fault = is_pruned.then_some(StartFault::MissingConfig);
             process.start_fault = self.hosts[name].start_fault.or(template_fault);
             process.created_at = self.now;

@@ -50,11 +50,12 @@ fn count_violations(layouts: &[Layout], stages: &[(Pause, &[Event])]) -> usize {
 fn change_is_safe_after_any_damage() {
     let layouts = [Layout::FourNodes, Layout::ThreeNodes, Layout::Mixed];
 
+    let mut violations = 0;
     for pause in [Instant, Long] {
-        let violations = count_violations(&layouts, &[(Instant, &Event::DAMAGE), (pause, &CHANGES)]);
-
-        assert_eq!(violations, 0, "{pause:?}");
+        violations += count_violations(&layouts, &[(Instant, &Event::DAMAGE), (pause, &CHANGES)]);
     }
+
+    assert_eq!(violations, 0);
 }
 
 #[test]
@@ -116,7 +117,7 @@ fn long_search_finds_no_violation_with_damage_during_rollout() {
 fn search_finds_violation_only_when_safeguard_is_disabled() {
     type Sequence<'a> = &'a [(Pause, Event)];
     let change_after_pvc_deletion: Sequence = &[(Instant, DeletePvc), (Long, Upgrade(Good(2)))];
-    let change_after_eviction: Sequence = &[(Instant, KillPod), (Instant, Upgrade(FailsEarly))];
+    let change_while_down: Sequence = &[(Instant, LoseConfig), (Instant, Upgrade(FailsEarly))];
     let halt_while_waiting: Sequence = &[
         (Instant, LastStopsVoting),
         (Long, Upgrade(NeverVotes)),
@@ -138,8 +139,8 @@ fn search_finds_violation_only_when_safeguard_is_disabled() {
     // The disabled safeguards, the events, and the start of the expected violation's message.
     let cases: [(&[&str], Sequence, &str); 8] = [
         (&["deleted PVC"], change_after_pvc_deletion, "R12"),
-        (&["repair trial"], change_after_eviction, "R18"),
-        (&["held change"], halt_while_waiting, "R1"),
+        (&["repair trial"], change_while_down, "R18"),
+        (&["held change"], halt_while_waiting, "R18"),
         (&["release"], removal_with_rotation, "R14"),
         (&["old template", "replace old template"], removal_with_rotation, "R17"),
         (&["unchanged hang"], hang_beside_blocked_pod, "R14"),

@@ -228,6 +228,11 @@ impl World {
         let mut manifest = self.manifests[index].clone();
         edit(&mut manifest);
 
+        // A recreated StellarNode is a new validator, whatever its predecessor did.
+        if manifest.kind == Kind::StellarNode && manifest.exists && !self.manifests[index].exists {
+            self.host(index).has_voted = false;
+        }
+
         match (manifest.kind, manifest.exists) {
             (Kind::StellarNode, false) => self.api.nodes.remove(&manifest.id),
             (Kind::UserManaged, false) => self.api.sets.remove(&manifest.id),
