@@ -189,7 +189,7 @@ fn manual_mode_accepts_only_approval_with_hash_of_pending_change() {
 }
 
 #[test]
-fn spec_change_waits_for_newcomer_unless_newcomer_waits_for_its_seed() {
+fn spec_change_waits_for_newcomer_unless_another_pod_uses_its_seed() {
     let mut snapshot = split_group();
     change_spec(&mut snapshot.validators[0]);
     pod_mut(&mut snapshot.validators[0]).voting_since = Some(at(0));

@@ -198,7 +198,7 @@ fn quorum_set_in_another_namespace_blocks_restart_only_until_deadline() {
 }
 
 #[test]
-fn any_absent_member_delays_restart_while_pods_have_older_quorum_sets() {
+fn non_voter_delays_restart_until_timeout_if_pods_have_older_quorum_sets() {
     let wait_for_change_at = |changed: i64| {
         let mut validators = voting_members(["a", "b", "c", "d", "e"], &set(3, "a b c d"));
         stop_voting(&mut validators[4]);

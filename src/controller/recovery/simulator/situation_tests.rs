@@ -402,7 +402,7 @@ fn network_keeps_its_history_when_growing_from_one_validator_to_four() {
 }
 
 #[test]
-fn new_validators_follow_the_first_until_its_quorum_set_names_them() {
+fn new_validators_survive_pod_loss_without_fork_before_the_first_trusts_them() {
     let world = Growing(Written).world();
     let head = world.oracle.head;
 
