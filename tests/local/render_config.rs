@@ -369,7 +369,7 @@ fn failure_prints_and_reports_one_line_and_leaves_no_config() {
         ("no quorum", no_quorum_set, valid, "neither QUORUM_SET nor VALIDATORS"),
         ("invalid base config", bad_toml, valid, "not TOML: line 1"),
         ("missing base config", no_base, valid, "cannot be read"),
-        ("invalid user-supplied peer", bad_peer, valid, "is not an address"),
+        ("invalid user-supplied peer", bad_peer, valid, "several addresses"),
         ("output is a directory", blocked_output, valid, "cannot be written"),
     ] {
         let pod = Pod::new();
