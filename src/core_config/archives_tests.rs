@@ -154,6 +154,7 @@ fn private_network_defaults_to_120_remembered_ledgers_and_serial_apply() {
         KEYS.into_iter().filter_map(line).collect()
     };
 
+    // The key for parallel apply appeared in 22.2.0 and got its current name in 25.1.0. `latest` names no release.
     for version in ["25.1.0", "25.2.0", "26.0.1-3109.e78c97ed0.jammy", "27.1.0"] {
         let expected = ["MAX_SLOTS_TO_REMEMBER=120", "PARALLEL_LEDGER_APPLY=false"];
         assert_eq!(settings(version, &json!({})), expected, "{version}");

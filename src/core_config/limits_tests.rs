@@ -84,12 +84,15 @@ proptest! {
 
     #[test]
     fn accepted_text_stays_within_table_and_size_limits(line in any_line(), count in 1..4000_usize) {
+        // Everything goes under `HISTORY`, so that the limit on top-level keys does not refuse the text.
         let text = format!("[HISTORY]\n{}", repeated(&line.replace("[k%", "[HISTORY.k%"), count));
         if check_text(&text).is_ok() {
             let table: Table = text.parse().unwrap();
             let written_bytes = check_table(&table).map_or(0, |()| write(&table).len());
 
+            // Writing repeats each table's path in its header, so the text may grow.
             prop_assert!(written_bytes <= 2 * MAX_CONFIG_BYTES);
+            // `count_tables` includes the root table, which the limit does not.
             prop_assert!(count_tables(&Value::Table(table)) <= MAX_TABLES + 1);
         }
     }

@@ -1,4 +1,6 @@
 //! Tests the checks on a validator's settings, and the base config that is built from them.
+//!
+//! The *key table* lists the config keys of each known release of stellar-core, and `Keys` selects a release from it.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -9,7 +11,8 @@ use crate::crd::{StellarNodeSpec, ValidatorConfig};
 
 /// Returns the problems of a `coreConfig` when the database is on the volume.
 fn check_core_config(text: &str) -> Vec<String> {
-    check::core_config_problems(text, Keys::Listed, false).into_vec()
+    let has_external_database = false;
+    check::core_config_problems(text, Keys::Listed, has_external_database).into_vec()
 }
 
 fn spec_with(change: impl FnOnce(&mut ValidatorConfig)) -> StellarNodeSpec {
@@ -203,8 +206,9 @@ proptest! {
         quorum_set_problems(&text);
         check_core_config(&text);
         check_core_config(&format!("INVARIANT_CHECKS=[{text:?}]"));
+        let has_external_database = true;
         for version in ["19.0.0", "26", "latest"] {
-            check::core_config_problems(&text, Keys::of(version), true);
+            check::core_config_problems(&text, Keys::of(version), has_external_database);
             key_warnings(&text, Keys::of(version));
         }
         quorum_warnings(&validator_config(&text, &text));
@@ -217,6 +221,7 @@ fn oversized_config_is_refused_with_the_exceeded_limit() {
     let many_keys: String = (0..501).map(|number| format!("K{number}=1\n")).collect();
     let long_path = format!("[{}]\na=1", vec!["x".repeat(100); 6].join("."));
 
+    // The limits are 512 KiB, 30,000 lines and values, 500 top-level keys, and 512 characters in a key's full path.
     for (limit, text) in [
         ("bytes", format!("# {}", "x".repeat(512 << 10))),
         ("lines and values", "\n".repeat(30_001)),

@@ -86,7 +86,7 @@ proptest! {
         prop_assert!(parsed.addresses().contains(&good["address"].as_str().unwrap()));
         let needs_quoting = |c: char| c.is_whitespace() || c.is_control() || "\"'\\".contains(c);
         prop_assert!(!parsed.addresses().iter().any(|address| address.contains(needs_quoting)));
-        // Writing the list again gives the same bytes, so one write repairs it.
+        // The parsed list survives being written and parsed again, so one write repairs it.
         prop_assert_eq!(&PeerList::parse(&parsed.to_json()).unwrap(), &parsed);
     }
 }

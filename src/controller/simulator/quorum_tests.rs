@@ -103,7 +103,7 @@ fn rollout_continues_despite_broken_validator_in_network_of_seven() {
     world.set_version(Good(1));
     let min_voters = min_voters_over_minutes(&mut world, 10);
 
-    assert_eq!(min_voters, 5);
+    assert_eq!(min_voters, 5, "one of seven is broken, and one restarts at a time");
     assert_eq!(world.template_versions(), [Good(1); 7]);
     world.assert_restarted_one_at_a_time();
 }
@@ -149,6 +149,7 @@ fn deleted_validator_does_not_count_as_voting() {
     world.set_version(Good(1));
     world.run_minutes(20);
 
+    // None of the five voters can be spared, so only the broken validator 5 gets the new template.
     assert_eq!(world.template_versions(), [0, 0, 0, 0, 0, 1].map(Good));
     world.assert_voter_count(5);
 }

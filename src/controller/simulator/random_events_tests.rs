@@ -20,6 +20,9 @@ const STALE_CYCLES: usize = 8;
 /// The restarts that each validator may need without any event: for the first peer list, the final repair, and links.
 const BASE_RESTART_ALLOWANCE: usize = 4;
 
+/// The simulated time by which no approval may be left, which is almost three hours.
+const APPROVAL_DEADLINE: Millis = 10_000_000;
+
 /// An optional event, and the cycles that follow it.
 #[derive(Clone, Debug)]
 struct Step {
@@ -105,7 +108,9 @@ struct Setup {
     initial_validators: usize,
     population: Population,
     kubelet_lag: Millis,
+    /// Whether a new pod can get the address of a deleted pod.
     reuses_addresses: bool,
+    /// Whether Kubernetes leaves a pod that is not Ready in place when its template changes.
     keeps_unready_pods: bool,
     restart: RestartMode,
     max_unavailable: u32,
@@ -258,7 +263,7 @@ proptest! {
         world.run_minutes(40);
         while setup.user_repairs && let Some(approval) = world.suggested_commands().find(Command::is_approval) {
             world.run_command(&approval);
-            prop_assert!(world.now < 10_000_000, "the approvals never end\n{}", world.describe());
+            prop_assert!(world.now < APPROVAL_DEADLINE, "the approvals never end\n{}", world.describe());
             world.run_minutes(20);
         }
 

@@ -15,7 +15,7 @@ use crate::pod_messages::upgrade::{EXPIRED_MESSAGE, Parameters, Progress, Vote};
 /// The passphrase of a private network.
 const PRIVATE: &str = "Orchard ; 2026";
 
-/// One validator of release 27, whose pod can vote.
+/// One validator `a`, whose pod can vote. On a private network it has release 27, and so supports protocol 27 at most.
 struct World {
     snapshot: Snapshot,
     details: Details,
@@ -23,6 +23,7 @@ struct World {
 }
 
 impl World {
+    /// `upgrades` is the spec's `validatorConfig.upgrades`, or null if the spec has none.
     fn new(network: &str, upgrades: &Value) -> Self {
         let mut validator = member("a", "10.0.0.1");
         validator.network = Network::parse(network);
@@ -44,6 +45,7 @@ impl World {
         }
     }
 
+    /// Adds a Ready node to the validator's network. The major `version` is the newest protocol that it supports.
     fn with_node(mut self, name: &str, version: &str) -> Self {
         let validator = &self.snapshot.validators[0];
         self.versions.push(NodeVersion {
@@ -99,6 +101,7 @@ impl World {
         Some((condition.reason, condition.message))
     }
 
+    /// Returns the vote that the operator has written to the pod's annotation.
     fn parameters(&self) -> Option<Parameters> {
         from_text(self.details.upgrades.parameters.as_deref()?)
     }

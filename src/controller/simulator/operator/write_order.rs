@@ -11,6 +11,11 @@ use futures::future::BoxFuture;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::discovery::order::{self, Write};
 
+/// The limit of the delay of one write, in yields to the executor.
+const WRITE_DELAY_LIMIT: u64 = 4;
+/// The limit of the head start that membership records get over the other writes, in yields.
+const HEAD_START_LIMIT: u64 = 16;
+
 /// Returns the plan's writes in an order in which the real executor could complete them. `seed` selects the order.
 pub(super) fn interleaved(plan: &Plan, seed: u64) -> Vec<Write<'_>> {
     let rng = Mutex::new(seed);
@@ -18,11 +23,12 @@ pub(super) fn interleaved(plan: &Plan, seed: u64) -> Vec<Write<'_>> {
 
     let record_write = |write| {
         let completed = &completed;
-        random_delay(&rng, 4)
+        random_delay(&rng, WRITE_DELAY_LIMIT)
             .map(move |()| completed.lock().unwrap().push(write))
             .boxed()
     };
-    futures::executor::block_on(order::execute(plan, random_delay(&rng, 16), &record_write));
+    let head_start = random_delay(&rng, HEAD_START_LIMIT);
+    futures::executor::block_on(order::execute(plan, head_start, &record_write));
 
     completed.into_inner().unwrap()
 }

@@ -41,6 +41,7 @@ impl World {
         // marks the tests in which any majority closes ledgers.
         let rules_apply = self.operator.options.max_unavailable == 1 && !self.consensus.needs_majority;
         let is_voting = self.processes.get(pod).is_some_and(Process::votes);
+        // Whether the change was pending while the validator voted. Otherwise, it is a repair made during an outage.
         let was_waiting = is_voting || run.waiting_version == Some(next);
         if rules_apply && (is_voting || self.works(run.version)) {
             self.check_spread(pod, &run, was_waiting);
@@ -84,6 +85,7 @@ impl World {
         self.tally.excused.extend(excuse);
     }
 
+    /// Returns `true` if the network can spare the validator of `run`. A public network always can.
     fn has_quorum_without(&self, run: &LastRun) -> bool {
         let is_public = self
             .find_manifest(run.key)
@@ -173,6 +175,7 @@ impl World {
         None
     }
 
+    /// Updates `has_voted` and `outlived_rollout` of each victim whose sidecar reports that it is in sync.
     pub(super) fn record_votes_of_victims(&mut self) {
         if self.tally.victims.is_empty() {
             return;

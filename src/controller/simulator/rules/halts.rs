@@ -1,6 +1,7 @@
 //! Checks that the operator ends every halt that a restart can end (R14), and does not repeat a failed restart (R17).
 //!
-//! A validator is *curable* if it cannot vote now, but could with a new pod that has the desired version.
+//! A validator is *curable* if it cannot vote now, but could with a new pod that has the desired version. A
+//! version is *pruned* if a ConfigMap that its template needs is gone, so that no new pod can start with it.
 
 use super::{Excuse, LastRun};
 use crate::controller::simulator::consensus::KeySet;
@@ -15,6 +16,7 @@ impl World {
             return;
         }
 
+        // The validators that can vote now, or that the operator should have cured.
         let mut possible_voters = Vec::new();
         let mut excuses = Vec::new();
         for (pod, process) in self.processes.iter().filter(|(pod, _)| pod.namespace != NEIGHBOUR) {
@@ -29,6 +31,7 @@ impl World {
                     None => possible_voters.push((pod, run)),
                 }
             } else if self.tally.down.contains_key(pod) && process.start_fault.is_some() {
+                // The operator stopped this voter, and could not know that its new pod would not start.
                 excuses.push(Excuse::NoTemplateStarts);
             }
         }
@@ -49,6 +52,7 @@ impl World {
         if process.pvc_deleted_at.is_some() {
             return Some(Excuse::PvcDeleted);
         }
+        // A hung pod must be replaced if its sidecar reports the hang, unless a changed version may be the cause.
         if process.hung_since.is_some() {
             let reports_hang = self.sidecar_responds(process) && !process.has_old_sidecar;
             if !reports_hang {
@@ -57,6 +61,7 @@ impl World {
             return (version != INITIAL_VERSION).then_some(Excuse::EarlierChange);
         }
 
+        // A held change is no repair, and is released only if the old template fails to start.
         let cannot_start = self.consensus.pruned.contains(&version) && process.start_fault.is_some();
         if run.waiting_version == Some(desired_version) && !cannot_start {
             return Some(Excuse::WaitedBeforeOutage);
