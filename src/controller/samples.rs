@@ -126,7 +126,7 @@ pub(crate) fn pod_mut(validator: &mut Validator) -> &mut Pod {
     validator.pod.as_mut().unwrap()
 }
 
-/// Returns a slot in which a voting validator rolls out a spec change.
+/// Returns a slot in which a voting validator rolls out a spec change. The slot names a pod that is already gone.
 pub(crate) fn slot(holder: &Validator) -> Slot {
     Slot {
         node: holder.id.clone(),

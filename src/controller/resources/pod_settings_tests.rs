@@ -151,6 +151,7 @@ fn empty_settings_build_the_same_workload_as_absent_settings() {
         let mut with_empty = workload(node_type, &empty);
 
         let pod = with_empty["spec"]["template"]["spec"].as_object_mut().unwrap();
+        // The only difference: an empty selector is copied as it is, and has no effect.
         assert_eq!(pod.remove("nodeSelector"), Some(json!({})), "{node_type}");
         assert_eq!(with_empty, plain, "{node_type}");
     }
@@ -226,6 +227,7 @@ fn spec_hash_depends_on_empty_dir_mode_but_not_on_its_size() {
         let empty_dir = hash(&empty_dir_storage("1Gi"));
 
         assert_eq!(empty_dir, hash(&empty_dir_storage("2Gi")), "{node_type}");
+        // For RPC, the tests in `hash.rs` check that a PVC changes the hash.
         if node_type != "SorobanRpc" {
             assert_ne!(empty_dir, hash(&json!({ "storage": { "size": "1Gi" } })), "{node_type}");
         }
@@ -284,6 +286,7 @@ fn database_secret_and_peers_as_are_passed_only_to_render_config() {
     );
     assert_eq!(set.to_string().matches("STELLAR_CORE_DATABASE").count(), 1);
 
+    // `Known` is the default.
     let known = json!({ "validatorConfig": { "peersAs": "Known" } });
     assert_eq!(workload("Validator", &known), workload("Validator", &json!({})));
 }

@@ -2,6 +2,9 @@
 //!
 //! The *fuse* (`--restart-fuse`) delays a second restart for the same peers, to prevent a restart loop.
 //!
+//! A pod's `rendered` is when its `render-config` container read the peer list, and `ready` means that its peer port is
+//! open. A *foreign* pod lacks that container, and so cannot report which peers it loaded.
+//!
 //! In `split_group`, the members `a` to `d` (indices 0 to 3) know no peers and do not vote. Times are in seconds, and
 //! now is 1000. By default, a peer list takes 30 s to propagate, a lost pod has 300 s of grace, and the fuse is 600 s.
 

@@ -154,6 +154,7 @@ fn pod_that_mounts_another_list_is_not_restarted_for_peers() {
 fn unwritten_peer_list_delays_spec_change_only_for_a_while() {
     let unwritten = "waiting for the operator to write the peer list";
 
+    // The wait ends 600 s (`--join-wait`) after the change.
     for (case, changed_at, expected) in [("recent change", 960, Some(unwritten)), ("old change", 300, None)] {
         let mut snapshot = split_group();
         for published in snapshot.lists.values_mut() {

@@ -134,6 +134,7 @@ fn repeated_changes_of_a_spec_do_not_reset_its_deadline() {
 
 #[test]
 fn least_recently_served_namespace_gets_the_next_slot() {
+    // A namespace is *served* when it gets or ends a slot. A time that is over an hour old, or far ahead, is ignored.
     for (case, last_served, expected) in [
         ("none served, so the non-voting validator wins", vec![], "b"),
         ("b served", vec![("b", 990)], "a"),

@@ -260,6 +260,7 @@ impl Api {
             ..Objects::default()
         };
         let mut observed = Observed::from_objects(&objects, &nodes, now);
+        // `damage_search_tests` disables this safeguard, to prove that the search notices its absence.
         if !is_disabled("deleted PVC") {
             observed.record_deleted_pvcs(&objects.pods, &self.deleted_pvcs.cached());
         }

@@ -2,6 +2,9 @@
 //!
 //! A search is a list of *stages*, each with a pause and the events to try after it. It tries every combination. A
 //! `Short` pause is 15 s, and a `Long` pause lasts until the cluster settles.
+//!
+//! Every network starts with the version `Good(0)`. `events` describes the layouts and the events, and
+//! `docs/architecture.md` lists the invariants, such as R12.
 
 use super::damage::StartFault::{MissingConfig, Unschedulable};
 use super::events::Event::{self, *};
@@ -136,7 +139,9 @@ fn search_finds_violation_only_when_safeguard_is_disabled() {
     ];
     let replacement: Sequence = &[(Instant, ReplaceLastAndUpgrade)];
 
-    // The disabled safeguards, the events, and the start of the expected violation's message.
+    // The disabled safeguards, the events, and the start of the expected violation's message. A safeguard is a gate
+    // check, or code that a test-only `is_disabled(NAME)` skips. The rules: data outlives mistakes (R12), no halt
+    // lacks a remedy (R14), the network keeps its quorum (R17), and a failed change spreads no further (R18).
     let cases: [(&[&str], Sequence, &str); 8] = [
         (&["deleted PVC"], change_after_pvc_deletion, "R12"),
         (&["repair trial"], change_while_down, "R18"),

@@ -106,12 +106,12 @@ impl World {
         }
     }
 
-    /// Calls [`Self::clear_faults`] for a network without validators outside the cluster.
+    /// Ends all faults, and reverts a bad version. Only for a network without validators outside the cluster.
     pub(super) fn clear_all_faults(&mut self) {
         self.clear_faults(KeySet::default());
     }
 
-    /// Calls [`Self::repair`] for a network without validators outside the cluster.
+    /// Like [`Self::clear_all_faults`], but also brings back stopped and deleted validators.
     pub(super) fn repair_all(&mut self) {
         self.repair(KeySet::default());
     }
@@ -208,7 +208,7 @@ impl World {
         assert_eq!(voters.count(), expected, "{}", self.describe());
     }
 
-    /// Lets the cluster settle, and asserts that `version` has reached `expected` pods.
+    /// Runs past all rollout timeouts of [`World::new`], settles, and asserts that `expected` pods have `version`.
     #[track_caller]
     pub(super) fn assert_settles_with_pods(&mut self, version: Version, expected: usize) {
         self.run_seconds(400);

@@ -5,6 +5,8 @@
 //! name of a gate check: "witnesses" asks the quorum observers, and "labelled pods" waits for user-managed pods.
 //! `docs/architecture.md` lists the checks and the rules.
 //!
+//! A pod with `FailsLate` hangs only after its slot has ended. The votes of a `Slow` pod arrive too late to count.
+//!
 //! A quorum is 3 of 4 validators, or 5 of 7. Tests use seven where the quorum alone would allow a second restart.
 
 use serde_json::json;
@@ -279,6 +281,7 @@ fn removed_validator_blocks_upgrade_but_not_restarts_for_peers() {
 
         world.apply_events(events);
         world.assert_rollout_finishes();
+        // Each of the other three has restarted for its changed peers.
         world.assert_restart_count(3);
 
         world.set_version(Good(1));
@@ -361,6 +364,7 @@ fn slot_holder_restarts_only_after_budget_is_closed() {
     ] {
         world.name_case(case);
         world.operator.faults.budget_writes_fail = true;
+        // A drain tries to evict this pod just as the operator stops another.
         world.operator.racing_eviction = Some(world.pod(2));
 
         world.set_version(Good(1));

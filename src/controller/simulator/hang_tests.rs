@@ -193,6 +193,7 @@ fn hung_validator_restarts_with_old_template_while_slot_holder_cannot_start() {
         world.hang_core(1);
         world.run_minutes(6);
 
+        // Only the damaged validator is still down.
         assert_eq!(world.voter_count(), 3, "{damage:?}\n{}", world.describe());
         assert_eq!(world.template_versions()[1], Good(0), "{damage:?}");
     }

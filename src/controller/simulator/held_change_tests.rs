@@ -2,6 +2,9 @@
 //!
 //! Such a change is no repair, so it is *released* only if the old template fails to start. The `Rotate` events cause
 //! that failure: they set a new version, and delete a ConfigMap that the old templates need.
+//!
+//! Every network starts with `Good(0)`. `network_with_pending_change` has four validators: validator 0 is cut off and
+//! has the change, for which the other three wait. A second failure halts that network.
 
 use super::damage::StartFault;
 use super::events::{Event, Layout};
@@ -60,6 +63,7 @@ fn waiting_change_that_would_end_a_halt_needs_an_override_or_another_edit() {
     world.assert_held_by("held change");
     world.host(0).cannot_vote = false;
 
+    // This panics unless the suggested commands finish the rollout.
     let mut overridden = world.clone();
     search::finish_with_suggested_commands(&mut overridden);
 
@@ -109,6 +113,7 @@ fn released_change_finishes_despite_broken_newcomer() {
     world.edit_manifest(4, |manifest| manifest.exists = false);
     world.apply_event(Event::Rotate(Good(1)));
 
+    // Of the six validators, one is deleted and the newcomer cannot vote.
     world.assert_settles_with_voters(Good(1), 4);
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Every network starts with the version `Good(0)`. The event `DeleteLastAndUpgrade` deletes the last validator, and
 //! gives the others `Good(3)` and an edited config in the same commit. "witnesses" is the gate check that asks the
-//! quorum observers.
+//! quorum observers. `timing.boot` is the time until a new pod can vote, in milliseconds (normally 10 000).
 
 use super::events::{Event, Layout};
 use super::fixtures::{NetworkBuilder, SYNC_TIMEOUT};

@@ -1,7 +1,8 @@
 //! Tries every short sequence of disturbances on simulated networks. No sequence may fork the network (rule R13),
 //! leave it halted without a remedy in the status (R14), or overwrite an archive (R16). See docs/architecture.md.
 //!
-//! `Running(4, Generated)` is four voters with generated quorum sets. `fixtures` describes the other networks.
+//! `Running(4, Generated)` is four voters with generated quorum sets. `fixtures` describes the other networks, and
+//! divides the general disturbances into `COMMON` and `UNCOMMON`. A [`Clause`] is one safety check of recovery.
 
 use std::sync::Mutex;
 

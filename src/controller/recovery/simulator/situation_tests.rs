@@ -4,6 +4,9 @@
 //! result. `Generated` and `Written` are the two kinds of quorum set. Each validator has a volume snapshot from shortly
 //! after its first start, and the last validator's snapshot is the newest. `oracle.head` is the newest closed ledger.
 //!
+//! `Publishing(n, _)` and `BackedUp(n, _)` have four validators, of which the last `n` have an archive or a backup.
+//! `oracle.fork` records the first fork. A test that forks on purpose clears it, so that only a further fork fails.
+//!
 //! Validator 3 is named `v3` and has the key `K03`. `These(0b101)` selects validators 0 and 2. The remedy `Repair`
 //! ends outages, partitions and pauses, `BringBack` applies and resumes all validators, and `EditSets` gives all the
 //! same written set. The `Display` of [`Remedy`] describes the rest.
@@ -269,7 +272,7 @@ fn restore_resumes_from_newest_snapshot_and_plan_names_lost_ledgers() {
             .assert_recovers_with(&[RECOVER, CONFIRM_LOSSY])
             .assert_keeps(newest_snapshot);
         let new_pods = world.pods_created - pods_before;
-        assert!(new_pods <= 8, "{new_pods} pods were created for four validators");
+        assert!(new_pods <= 2 * 4, "{new_pods} pods were created for four validators");
     }
 }
 
@@ -386,6 +389,7 @@ fn empty_volumes_do_not_start_despite_misleading_signs_of_a_voter() {
         let world = network.world().after(&[fault]).after(&[Wipe(All), fault]);
         assert!(world.active_nodes().all(|node| !world.is_closing_ledgers(node)));
 
+        // Even if one volume survives the same fault, the three wiped volumes stay empty.
         let world = Running(4, Generated).world().after(&[fault]).after(&[Wipe(AllButLast)]);
         assert!(world.instances[..3].iter().all(|instance| instance.tip() == GENESIS));
     }
@@ -487,6 +491,7 @@ fn recover_ends_halt_after_one_of_three_validators_is_deleted() {
     assert_eq!(recovered.generated_set(), KeySet::first(2));
 
     let written = Running(3, Written).world().after(&[Delete(Last)]);
+    // `recover` refuses the first plan, because the written sets still need the deleted validator.
     written.assert_recovers_with(&[RECOVER, EditSets, RECOVER, CONFIRM_LOSSY]);
 }
 
@@ -514,6 +519,7 @@ fn wiped_network_without_a_quorum_ends_without_violation() {
 
     let world = world.after(&[Wipe(All)]);
 
+    // This accepts either a recovery, or a fork that the operator cannot prevent.
     assert!(Trace::new(world).finish().is_ok());
 }
 
@@ -583,6 +589,7 @@ fn validator_that_missed_the_fork_ledger_gets_its_side_from_a_peer() {
         for index in 0..2 {
             world.recovery_status_mut(index).fork = None;
             if let Some(core) = &mut world.instances[index].pod_mut().unwrap().core {
+                // A sidecar knows no ledger before `first`, at which its stellar-core started.
                 core.first = u32::MAX;
             }
         }
@@ -838,6 +845,7 @@ fn volume_older_than_whole_backup_blocks_restore_until_suspended_or_wiped() {
     let mut world = BackedUp(4, Generated).world().after(&[TakeSnapshots(All)]);
     world.run(5);
     let backed_up = world.backup.newest;
+    // The backup keeps only its newest ledger, which leaves a gap after the snapshots.
     world.backup.first = world.oracle.number(backed_up);
 
     let mut world = world.after(&[Restore(All)]).after(&[Wipe(AllButLast)]);
@@ -861,6 +869,7 @@ fn foreign_backup_does_not_mark_healthy_external_archive_as_foreign() {
     let mut world = world.started().after(&[Suspend(All)]);
     let head = world.oracle.head;
 
+    // The backup now holds a longer, unrelated history.
     world.backup.newest = world.oracle.add(GENESIS, EARLIER_LENGTH);
     let mut world = world.after(&[Recover, Resume(All)]);
     let reasons_while_blocked = world.reasons_during(1);

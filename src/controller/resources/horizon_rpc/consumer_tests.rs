@@ -8,6 +8,7 @@ use crate::crd::CompleteNode;
 
 const NETWORK: &str = "Orchard ; 2026";
 
+/// Returns `object` as a node on [`NETWORK`], with `patch` merged in last.
 fn node(name: &str, mut object: Value, patch: &Value) -> CompleteNode {
     json_patch::merge(
         &mut object,
@@ -47,6 +48,7 @@ fn build_with(node: &CompleteNode, validators: &[StellarNode]) -> HorizonRpcObje
     rebuild(None, node, validators)
 }
 
+/// Builds the consumer's objects, as if the Deployment of `before` were already in the cluster.
 fn rebuild(before: Option<&HorizonRpcObjects>, node: &CompleteNode, validators: &[StellarNode]) -> HorizonRpcObjects {
     let stored = before.map(|before| serde_json::from_value(before.deployment.clone()).unwrap());
     let settings = BuildSettings {
@@ -98,6 +100,7 @@ fn consumer_gets_peers_quorum_set_and_archives_without_joining_group() {
         config["QUORUM_SET"],
         json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": [public_key(1), public_key(2), public_key(3), public_key(4)] })
     );
+    // The `history` sidecar serves the validators' archives on port 11629.
     assert!(
         config["HISTORY"]["peers"]["get"]
             .as_str()
@@ -109,6 +112,7 @@ fn consumer_gets_peers_quorum_set_and_archives_without_joining_group() {
         env_values(&objects, "HISTORY_ARCHIVE_URLS"),
         ["http://127.0.0.1:11629/peers"]
     );
+    // That sidecar's startup probe delays RPC until a validator has published a checkpoint.
     assert_eq!(
         template(&objects)["spec"]["initContainers"][1]["startupProbe"]["httpGet"]["path"],
         "/checkpoint"
