@@ -14,6 +14,7 @@ const STEP_COUNT: usize = 12;
 const MAX_PAUSE_MS: usize = 8_000;
 /// The validators with which a history begins.
 const FOUNDERS: [usize; 4] = [1, 2, 3, 4];
+/// No step suspends or deletes a validator once only this many are left.
 const MIN_MEMBERS: usize = 3;
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Longer than every wait of the operator in these tests, including `--restart-fuse`.
@@ -28,6 +29,7 @@ enum Step {
     ChangePort,
     NewVersion,
     LosePod,
+    /// Deletes the pods of all members at once.
     PowerCut,
     DeleteList,
     DamageList,
@@ -258,11 +260,11 @@ impl<'a> Scenario<'a> {
         }
     }
 
-    /// The validators that have left, and the newcomers that have not voted yet. The written quorum set can spare only
-    /// one of its six validators.
+    /// The validators that have left, and the newcomers that have not voted yet. The written quorum set needs five of
+    /// its six validators, so no step may make a second one missing.
     ///
-    /// A key without a pod counts as voting elsewhere. Its first pod has an empty volume, and starts only while the
-    /// others vote.
+    /// A validator that was never created is not missing: it counts as voting outside the cluster. Once created, it is
+    /// missing until it votes, and with its empty volume it starts only while the others vote.
     fn missing_voters(&self) -> Vec<usize> {
         let members = self.model.members();
         let history = self.env.recorder().history();

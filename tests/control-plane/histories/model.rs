@@ -201,6 +201,7 @@ struct ManualOutage {
     /// How many changes of readiness had been recorded at that time.
     history_length: usize,
     validator: String,
+    /// The pod's UID; empty if the validator had no pod yet.
     pod: String,
 }
 
@@ -225,6 +226,7 @@ fn operator_outages<'a>(
             voting.insert(validator);
             down.remove(validator);
         } else if voting.remove(validator) && manual_outages.iter().all(|outage| outage.pod != pod) {
+            // A voting pod went down, and the test did not cause it.
             *restarts.entry(validator.to_owned()).or_default() += 1;
             down.insert(validator.to_owned());
         }

@@ -36,7 +36,7 @@ fn assert_accepted_in(cluster: &ExclusiveCluster, manifests: &str) {
         .iter()
         .filter(|name| name.contains("webhookconfiguration"))
         .collect();
-    assert_eq!(configurations.len(), 2, "{all:?}");
+    assert_eq!(configurations.len(), 2, "one mutating and one validating: {all:?}");
     for configuration in &configurations {
         cluster.write_ca_bundle(configuration, &bundle);
     }

@@ -27,7 +27,7 @@ pub(crate) const UNINSTALL_COMMANDS: [&str; 7] = [
 /// Each kind of cert-manager with its plural. The tests need only their CRDs.
 const CERT_MANAGER_KINDS: [(&str, &str); 2] = [("Certificate", "certificates"), ("Issuer", "issuers")];
 
-/// `make soak` tests the shipped waits of 30 s each.
+/// Environment variables that shorten the operator's waits. `make soak` tests the shipped values.
 const SHORT_WAITS: [(&str, &str); 3] = [("PROPAGATION", "2s"), ("MIN_READY", "1s"), ("QUIET", "1s")];
 
 /// Makes the simulated kubelet really run the Deployment's pods, with short waits. The webhooks get a longer timeout.

@@ -102,6 +102,7 @@ fn archive_has_the_program_with_man_pages_and_completions() {
 fn format_man_page(page: &Path) -> String {
     let source = std::fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()));
     let formatter = Command::new("groff")
+        // `-ww` enables all warnings, and `-P-cbou` prints plain text, without bold or underlining.
         .args(["-Kutf8", "-man", "-ww", "-Tutf8", "-P-cbou"])
         .arg(page)
         .output();

@@ -60,6 +60,7 @@ async fn only_one_validator_of_a_group_can_be_evicted_at_a_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn budget_refuses_eviction_while_another_validator_has_no_pod() {
+    // With `live`, no validator restarts for a joining peer, so only the test removes pods.
     let env = TestEnv::start("budget-podless", Options::default().with("--restart", "live")).await;
     env.apply(&Validators::new(4).manifests(1..=4));
     let wait_for_healthy_pods = async |count: u32| {

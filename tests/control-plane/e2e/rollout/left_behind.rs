@@ -10,9 +10,11 @@ use crate::fixtures::patch_spec;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn validator_that_stays_behind_is_reported_with_possible_causes() {
+    // A running validator counts as left behind once it has not voted for twice `--catch-up`.
     let env = TestEnv::start("stays-behind", Options::default().with("--catch-up", "15s")).await;
     env.create_stable_network(&Validators::new(4), 4).await;
 
+    // Sets when the simulated pod starts to vote; `None` restores the default.
     let set_voting_after = |delay: Option<&str>| {
         let spec = json!({ "podAnnotations": { "test.stellar.org/voting-after": delay } });
         patch_spec(&env, "validator-4", &spec);

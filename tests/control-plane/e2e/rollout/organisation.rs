@@ -25,6 +25,7 @@ async fn start_operator_with(validators: &Validators, numbers: &[usize]) -> Test
         let mut node = validators.node(*number);
         let spec = json!({
             "network": "testnet",
+            // Makes the simulated pod run the real `health` sidecar, which reports who in the organisation votes.
             "podAnnotations": { "test.stellar.org/sidecar": "true" },
             "validatorConfig": { "homeDomain": "example.org", "quorumSet": quorum_set },
         });
@@ -75,10 +76,11 @@ async fn restart_waits_for_organisation_member_under_another_operator() {
     .await;
     assert_eq!(pod_count(), before);
 
+    // Once validator-3 is back, the change still waits for `--rollout-spacing` ledgers after its absence.
     patch_spec(&remote, "validator-3", &json!({ "suspended": false }));
     wait_for_status_text(&local, "was missing at ledger").await;
-    // With this spacing, the three validators take turns at every second window of 12 ledgers (docs/design.md). So
-    // validator-1 may restart once in 72 ledgers, each of one second.
+    // A validator may restart only in its window of 12 ledgers (docs/design.md). A spacing of 20 skips every second
+    // window, so each of the three gets one in 3 * 2 * 12 = 72 ledgers, each of one second.
     wait_for("validator-1 to restart", 4 * DEFAULT_TIMEOUT, async || {
         (pod_count() > before).then_some(())
     })

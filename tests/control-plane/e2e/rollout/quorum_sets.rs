@@ -36,6 +36,7 @@ async fn suspension_and_restarts_warn_when_no_validator_can_be_spared() {
     let warning = "needs 3 of its 4 members, and 3 remain: all of them are needed";
     assert!(patched.success && patched.stderr.contains(warning), "{patched:?}");
 
+    // Each of the three restarts because a member left, and the other two have no quorum meanwhile.
     env.wait_until_converged(&REMAINING).await;
     for name in REMAINING {
         env.wait_for_event(name, "NetworkHalts", "needs 3 of its 4").await;

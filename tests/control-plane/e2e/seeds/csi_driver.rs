@@ -19,6 +19,7 @@ async fn validator_starts_with_the_seed_from_its_csi_driver() {
     json_patch::merge(
         &mut node["spec"]["validatorConfig"],
         &json!({
+            // No Secret is called `none`: with KMS, this field is not read.
             "seedSecretRef": "none", "keySource": "KMS",
             "kmsConfig": {
                 "seedPath": "/mnt/secrets/the-seed",

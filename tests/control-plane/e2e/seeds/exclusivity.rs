@@ -194,6 +194,7 @@ async fn same_seed_in_two_secrets_is_reported_until_one_validator_stops() {
     env.apply(&validators.manifests([1, 3]));
     wait_until_ready(&env, "validator-1").await;
 
+    // The Secrets have different names, so the specs do not show that the seed is shared, and both validators start.
     let mut copy = validators.secret(2);
     copy["stringData"] = validators.secret(1)["stringData"].clone();
     let items = [copy, validators.node(2)];

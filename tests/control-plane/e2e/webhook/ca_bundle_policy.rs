@@ -27,6 +27,8 @@ fn json_patch(operation: &str, path: &str, value: &Value) -> Value {
 }
 
 /// The name and the JSON patch of each change that the policy must refuse.
+///
+/// In both configurations, webhook 0 is for StellarNodes and webhook 1 for StatefulSets.
 fn forbidden_changes() -> Vec<(&'static str, Value)> {
     let add = |path: &str, value: Value| json_patch("add", path, &value);
     let replace = |path: &str, value: Value| json_patch("replace", path, &value);

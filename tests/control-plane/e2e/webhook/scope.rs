@@ -62,7 +62,7 @@ async fn existing_stateful_set_gets_defaults_only_when_its_template_changes() {
         },
     )
     .await;
-    // The webhook checks the port annotation and leaves the template unchanged.
+    // The port annotation calls only the validating webhook: one review, and no change of the template.
     env.kubectl(&["annotate", "statefulset/core", "stellar.org/peer-port=21625"])
         .expect_success("annotate");
     assert_eq!(template(), before);
@@ -115,7 +115,8 @@ async fn webhook_is_not_called_for_irrelevant_writes() {
         env.kubectl(command).expect_success(&command.join(" "));
     }
 
-    // The API server first applies a change to the object in its cache and calls the webhook with the result.
+    // The API server first applies a patch to its cached object, and would call the webhook if that is not yet marked
+    // as deleted. `resourceVersion=0` reads that cache.
     let cached = format!(
         "/apis/stellar.org/v1alpha1/namespaces/{}/stellarnodes/validator-1?resourceVersion=0",
         env.namespace()

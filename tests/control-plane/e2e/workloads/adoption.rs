@@ -135,6 +135,7 @@ async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stateful_set_with_another_owner_is_left_alone_until_released() {
+    // `--look-again` is the interval at which the operator retries a blocked StellarNode.
     let env = TestEnv::start("owned-by-other", Options::default().with("--look-again", "1s")).await;
     env.apply(r#"{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "fleet" } }"#);
     let uid = env.get("configmap/fleet").expect("the ConfigMap")["metadata"]["uid"].clone();

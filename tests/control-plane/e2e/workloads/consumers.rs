@@ -49,6 +49,7 @@ fn requested_millicores(env: &TestEnv) -> u32 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_of_an_init_network_follow_the_quorum_set_of_the_validators() {
+    // `--quiet` gives all four validators time to appear before their first quorum set is generated.
     let env = TestEnv::start("init", Options::default().with("--quiet", "10s")).await;
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("UTF-8");
@@ -98,7 +99,8 @@ async fn servers_of_an_init_network_follow_the_quorum_set_of_the_validators() {
         (wait_until_following(&env, "horizon", 3).await != horizon_template).then_some(())
     })
     .await;
-    // validator-1 may restart for its peers before the set changes, and an Event that repeats keeps its first message.
+    // The remaining validators restart, and a set of three can spare none. Check validator-3: validator-1 may restart
+    // before the set shrinks, and its Event would then keep the message about the set of four.
     env.wait_for_event("validator-3", "NetworkHalts", "needs 3 of its 3")
         .await;
     assert_eq!(

@@ -246,6 +246,7 @@ async fn changed_spec_updates_its_objects_and_deletes_obsolete_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_name_conflict_invalid_config_and_exceeded_quota() {
+    // `--look-again` is the interval at which the operator retries a blocked StellarNode.
     let env = TestEnv::start("api-told", Options::default().with("--look-again", "1s")).await;
 
     // Another Deployment has the node's name, and is left alone.

@@ -49,7 +49,7 @@ async fn upgrade_vote_needs_no_restart_and_waits_for_an_outdated_rpc_server() {
     wait_for_message(&env, "validator-1", "Upgraded", "/rpc, which supports only protocol 25").await;
     wait_until_armed(&env, "validator-1", Some(r#"{"baseFee":200,"time":0}"#)).await;
 
-    // Protocol 25 can be armed.
+    // Protocol 25 can be armed; the patch is merged, so the fee stays. The next step needs the server's old pod gone.
     suspend(&env, "rpc");
     set_upgrades(&env, "validator-1", &json!({ "protocolVersion": 25 }));
     wait_for("the old pod of the RPC to end", DEFAULT_TIMEOUT, async || {
@@ -60,7 +60,7 @@ async fn upgrade_vote_needs_no_restart_and_waits_for_an_outdated_rpc_server() {
     let old_protocol = r#"{"protocolVersion":25,"baseFee":200,"time":0}"#;
     wait_until_armed(&env, "validator-1", Some(old_protocol)).await;
 
-    // A server with the new version also blocks the new protocol while it is not Ready.
+    // A server with the new version also blocks protocol 26 while it is not Ready, so the vote stays at 25.
     let unschedulable = json!({ "version": "26.0.0", "nodeSelector": { "no-such": "machine" } });
     patch_spec(&env, "rpc", &unschedulable);
     resume(&env, "rpc");

@@ -103,6 +103,7 @@ fn validator_can_be_added_through_git_to_new_or_converted_network() {
 #[test]
 fn init_keeps_secrets_out_of_git_for_throwaway_and_organisation() {
     let shell = shell_in_new_repository();
+    // The first `sed` extracts the sample's quorum set; the second fills in the placeholders that `init` leaves.
     shell.run_checked(
         "stellar-operator init network --gitops --throwaway --horizon --backup s3://a/b --name b
         sed '1,/quorumSet: |/d' manifests/samples/mainnet-validator.yaml >trust.cfg

@@ -270,6 +270,7 @@ async fn migration_from_other_operator_keeps_volume_passphrase_and_database() {
     retire.text = retire.text.replace("OLD-NAMESPACE", NAMESPACE);
     shell.run_section(&retire);
     drop(guard);
+    // Section 2 deleted Helm's record of the release, so no later uninstall can delete the CRD.
     let uninstall = shell.try_run("helm uninstall old --namespace stellar");
     assert!(uninstall.stderr.contains("not found"), "{}", uninstall.stderr);
     let deployed = migration_section("## 3. Install the operator").install_operator(cluster);
@@ -282,7 +283,7 @@ async fn migration_from_other_operator_keeps_volume_passphrase_and_database() {
     shell.run_checked(check);
     shell.run_checked(keep);
     shell.run_checked(stop);
-    // The simulated kubelet keeps a volume's last ledger in this file.
+    // Pretend that the old pod stopped at ledger 5000: the simulated kubelet keeps a volume's last ledger in this file.
     let kubelet = Cluster::connect().kubeconfig().with_file_name("kubelet");
     let content = kubelet.join(".volumes").join(&volume);
     std::fs::create_dir_all(&content).expect("the volume");
@@ -298,11 +299,8 @@ async fn migration_from_other_operator_keeps_volume_passphrase_and_database() {
         },
     )
     .await;
-    let plan = shell.run_checked(
-        &migration_section("### If it waits")
-            .block("recover")
-            .replace('\n', " --yes 2>&1"),
-    );
+    let recover = migration_section("### If it waits").block("recover");
+    let plan = shell.run_checked(&format!("{} --yes 2>&1", recover.trim_end()));
     assert!(plan.contains("its volume holds ledger 5000"), "{plan}");
     shell.run_checked(wait);
 

@@ -103,7 +103,7 @@ async fn new_validator_uses_a_manually_rebound_volume() {
     run_checked("kubectl wait --for=delete pod/old-0 --namespace stellar --timeout=5m");
     let volume = rebind_volume(OLD_PVC);
 
-    // The pod for renaming files also runs in a restricted namespace. A simulated pod has no shell.
+    // The pod for renaming files also runs in a restricted namespace. A simulated pod has no shell, so skip `exec`.
     run_checked("kubectl label namespace stellar pod-security.kubernetes.io/enforce=restricted");
     let rename = Section::read("docs/import.md", "## Rename the files");
     shell.write("files.yaml", &rename.block("kind: Pod"));

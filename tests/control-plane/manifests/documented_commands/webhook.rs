@@ -15,10 +15,11 @@ const CREATE: &str = "kubectl create --namespace stellar -f -";
 /// The object of a `diff` block, without and with its `+` lines.
 fn before_and_after(section: &Section) -> [String; 2] {
     let block = section.block("\n+");
-    [&[' '][..], &[' ', '+']].map(|signs| {
+    let lines_marked = |signs: &[char]| {
         let lines = block.lines().filter_map(|line| line.strip_prefix(signs));
         lines.collect::<Vec<_>>().join("\n")
-    })
+    };
+    [lines_marked(&[' ']), lines_marked(&[' ', '+'])]
 }
 
 /// The annotations and the spec that the API server would store.
@@ -55,6 +56,7 @@ fn assert_transcript(section: &Section) {
 fn assert_behaviour_while_webhook_is_down(node: &str) {
     run_checked("kubectl delete deployment stellar-operator --namespace stellar --cascade=foreground");
 
+    // Annotations pass, even with a port that the webhook would refuse. The one-pod policy needs no webhook.
     run_checked("kubectl annotate stellarnode validator-1 --namespace stellar stellar.org/pause-restarts=true");
     run_checked("kubectl annotate statefulset my-core --namespace stellar --overwrite stellar.org/peer-port=11626");
     let scaled = try_run("kubectl scale statefulset my-core --namespace stellar --replicas=2", "");
@@ -69,6 +71,7 @@ fn assert_behaviour_while_webhook_is_down(node: &str) {
 async fn documented_examples_match_a_running_install() {
     let _deployed = Deployed::install(crd_and_overlay("namespace"));
 
+    // Remove the namespace's Pod Security label, and run the dry run and `check` from the top of the page.
     let shell = Shell::new();
     shell
         .run_checked(&Section::read("docs/install.md", "## A namespace that already runs pods").block("kubectl label"));
@@ -100,8 +103,8 @@ async fn documented_examples_match_a_running_install() {
 
     assert_behaviour_while_webhook_is_down(&node);
 
-    // Without the webhook, an example gives the same object only with its `+` lines. So the pages show all that the
-    // webhook adds.
+    // Without the webhooks, an example equals what they made of it only if it has its `+` lines. So the pages show all
+    // that they add. The API server already skips the unreachable mutating webhook.
     run_checked("kubectl delete validatingwebhookconfigurations stellar-operator-stellar");
     wait_for(
         "the API server to stop calling the webhook",

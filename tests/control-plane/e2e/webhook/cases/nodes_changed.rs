@@ -18,7 +18,7 @@ fn config(config: Value) -> Value {
     spec(json!({ "validatorConfig": config }))
 }
 
-/// `validator` is suspended, on testnet, and has version 26.0.1.
+/// Unless a case says otherwise, the stored validator is suspended, on testnet, and has version 26.0.1.
 fn general_changes() -> Vec<Case> {
     let plain = |name: &str| validator(name, json!({}));
     vec![
@@ -132,8 +132,8 @@ fn storage_changes() -> Vec<Case> {
 }
 
 /// The validating webhook would warn of each spec here, for its missing quorum set or its port below 1024. A response
-/// without that warning shows that the API server did not call it.
-fn changes_without_review() -> Vec<Case> {
+/// without that warning shows that the API server did not call it. The first case is the control, in which it does.
+fn changes_without_validation() -> Vec<Case> {
     let with_finalizer = merged(
         private_validator("held", json!({})),
         json!({ "metadata": { "finalizers": ["test.stellar.org/hold"] } }),
@@ -153,6 +153,7 @@ fn changes_without_review() -> Vec<Case> {
             private_validator("metadata", json!({})),
             json!({ "metadata": { "annotations": { "stellar.org/peer-prot": "1" }, "labels": { "team": "a" } } }),
         )
+        // This warning comes from the mutating webhook, which is also called when annotations change.
         .warns("did you mean stellar.org/peer-port?")
         .stores("/metadata/labels/team", json!("a")),
         Case::new(
@@ -180,6 +181,6 @@ fn changes_without_review() -> Vec<Case> {
 #[tokio::test(flavor = "multi_thread")]
 async fn spec_changes_are_accepted_or_refused_by_field() {
     let env = TestEnv::start("cases-nodes-changed", Options::default()).await;
-    let tables = [general_changes(), storage_changes(), changes_without_review()];
+    let tables = [general_changes(), storage_changes(), changes_without_validation()];
     assert_cases(&env, tables.into_iter().flatten().collect()).await;
 }

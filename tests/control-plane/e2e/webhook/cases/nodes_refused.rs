@@ -12,7 +12,7 @@ use super::{Case, assert_cases};
 
 const CORE_CONFIG: &str = "spec.validatorConfig.coreConfig";
 const LIST: &str = "spec.validatorConfig.knownPeersRef.name";
-/// The object as a whole: the field of a rule about its name.
+/// The field that the API server reports for a rule about the whole object, such as the rule for its name.
 const OBJECT: &str = "<nil>";
 const PORT: &str = "spec.validatorConfig.peerPort";
 const QUORUM_SET: &str = "spec.validatorConfig.quorumSet";
@@ -195,6 +195,7 @@ fn seeds() -> Vec<Case> {
     ]
 }
 
+/// The operator stores the config of node `NAME` in the ConfigMap `NAME-config`, which therefore cannot be a peer list.
 fn peer_lists() -> Vec<Case> {
     let list = |name: &str, reference: Value| validator_with_config(name, json!({ "knownPeersRef": reference }));
     vec![

@@ -155,7 +155,8 @@ fn update_of_older_set(case: &'static str, name: &str, patch: Value) -> Case {
         .after(add_labels)
 }
 
-fn updates() -> Vec<Case> {
+/// Only validators get defaults, and an existing one only when its template changes, which restarts its pod anyway.
+fn exemptions() -> Vec<Case> {
     let without_defaults = |case: Case| case.lacks(FIRST_ENV).lacks(FIRST_PORTS);
     let horizon_labels = json!({ "metadata": { "labels": {
         "app.kubernetes.io/name": "stellar-node", "app.kubernetes.io/component": "horizon",
@@ -210,6 +211,6 @@ fn updates() -> Vec<Case> {
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_validator_stateful_set_fields_get_defaults() {
     let env = TestEnv::start("cases-sets-completed", Options::default()).await;
-    let tables = [core_containers(), additions(), updates()];
+    let tables = [core_containers(), additions(), exemptions()];
     assert_cases(&env, tables.into_iter().flatten().collect()).await;
 }

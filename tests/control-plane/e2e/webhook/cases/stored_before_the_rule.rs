@@ -43,6 +43,7 @@ fn cases() -> Vec<Case> {
             "otherwise",
             spec(json!({ "validatorConfig": { "peerPort": 11628 } })),
         )
+        // 11628 is the port of the `health` sidecar.
         .invalid(PORT, "container \"health\""),
         case(
             "an immutable field stays immutable",
