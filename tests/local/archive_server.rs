@@ -431,11 +431,12 @@ fn stalled_downloads_use_little_memory() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: it opens many connections")]
-fn connections_over_the_limit_are_closed_until_others_end() {
+fn connection_without_a_request_is_closed_when_its_client_is_over_the_limit() {
     let server = Server::with_archive();
-    // The server allows 32 connections per client, and closes an old one for each new one beyond that.
+    // Far more than the 32 connections that one client may have. Beyond those, each new connection closes another.
     let downloads = stalled_downloads(&server, 120);
 
+    // Connections without a request are closed first, so these displace each other rather than the downloads.
     let mut extra_connections: Vec<_> = (0..20)
         .filter_map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, server.port)).ok())
         .collect();
@@ -483,7 +484,7 @@ fn unfinished_headers_do_not_block_other_requests() {
         .map(|_| send_unfinished_header(server.port, 12 * 1024))
         .collect();
 
-    // The startup probe gets its usual response while no peer has published a checkpoint.
+    // `/checkpoint` is a startup probe that asks whether any peer has published. Without peers, 503 is its usual reply.
     assert_eq!(server.get("/checkpoint").status, 503);
     assert_eq!(server.get(&format!("/{CHECKPOINT}")).status, 200);
 }

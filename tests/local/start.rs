@@ -131,6 +131,7 @@ async fn copied_binary_uses_bundled_libraries_but_core_gets_those_of_its_image()
 
 #[tokio::test]
 async fn forget_vote_task_runs_core_until_its_first_vote_then_restarts_it() {
+    // The task drops the saved vote: a first run of stellar-core overwrites it with a throwaway vote.
     let pod = Pod::with_rendered_config(&[], json!(["forgetVote"])).await;
 
     // Once the fake stellar-core runs, `/metrics` logs each poll, and reports a vote from the second poll on.

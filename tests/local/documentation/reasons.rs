@@ -116,6 +116,7 @@ fn documented_events_match_the_code() {
     let in_code: BTreeSet<String> = EventReason::VARIANTS
         .iter()
         .map(|reason| reason.as_str().to_owned())
+        // `EventReason` is public and cannot gain variants, so it lacks this later reason.
         .chain(["SeedExposed".to_owned()])
         .collect();
 

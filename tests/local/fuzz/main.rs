@@ -248,8 +248,10 @@ fn fuzzed_requests_cause_no_panic_and_get_valid_responses() {
 }
 
 /// Checks `inputs` inputs from `source`, each against one of the two `rules`. Returns the failure messages.
+///
+/// `seed` is the seed of the run and the index of the source. `rules` is without and with [`CapturedNodes`].
 fn fuzz_source(source: &Source, rules: &[Rules; 2], inputs: usize, seed: [u64; 2], counts: &Counts) -> Vec<String> {
-    // The number, from 1, of the thread that failed first. It shrinks its input while the others stop.
+    // The number, from 1, of the thread that failed first, or 0. It shrinks its input while the others stop.
     let failed = AtomicUsize::new(0);
     let try_part = |part: usize| {
         let mut bytes = [0; 32];

@@ -188,14 +188,11 @@ async fn review_gets_503_while_other_bodies_use_the_memory_budget() {
     server.blocker.wait_for_blocked(1).await;
 
     // This body fits into the budget alone, but not beside the four bytes of the blocked review.
-    let large = [b' '; 998];
-    let second = server.connect().await.post("/mutate", &large).await.unwrap();
+    let body = [b' '; 998];
+    let second = server.connect().await.post("/mutate", &body).await.unwrap();
     assert_eq!(second.status, 503, "{second:?}");
 
     server.blocker.release();
     assert_eq!(blocked_client.response().await.unwrap().status, 200);
-    assert_eq!(
-        server.connect().await.post("/mutate", &large).await.unwrap().status,
-        200
-    );
+    assert_eq!(server.connect().await.post("/mutate", &body).await.unwrap().status, 200);
 }

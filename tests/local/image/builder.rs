@@ -1,4 +1,6 @@
 //! Runs `image/build` with fake `docker` and `podman` programs, which the script calls builders.
+//!
+//! The revision to build is always `abc`. The script runs the new image, and expects `(abc)` in its version.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

@@ -45,6 +45,7 @@ async fn assert_returns_after_absence(network: &Network, ledgers: u64, end_signa
     let events = restart_events(network);
     let restarts: Vec<&str> = events.lines().filter(|event| !earlier_events.contains(event)).collect();
     println!("restarts: {restarts:?}");
+    // A stellar-core that gets stuck is restarted to fetch a checkpoint: see "After an absence" in docs/recovery.md.
     let is_expected = |event: &&str| event.starts_with("validator-4") && event.ends_with("RestartForCheckpoint");
     assert!(
         restarts.len() <= 1 && restarts.iter().all(is_expected),
@@ -56,7 +57,7 @@ async fn assert_returns_after_absence(network: &Network, ledgers: u64, end_signa
 #[tokio::test(flavor = "multi_thread")]
 async fn validator_votes_again_after_any_absence_and_others_keep_their_pods() {
     if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
-        return println!("skipped: absences: only the real stellar-core crawls after one");
+        return println!("skipped: absences: only the real stellar-core can get stuck after one");
     }
     let (flags, mut absences) = match std::env::var_os("LASTING") {
         Some(_) => ("--validators=4", vec![(150, "-KILL")]),

@@ -1,4 +1,6 @@
 //! Restores a lost private network from its manifests and its backup in S3.
+//!
+//! Checkpoints are 8 ledgers apart, so `last + 8` is the first checkpoint after a restore of `last`.
 
 use std::fs;
 
@@ -22,6 +24,7 @@ async fn network_with_backup() -> Network {
 }
 
 fn fill_in_credentials(network: &Network) {
+    // The key ID, the secret key and the region, in the order of their placeholders.
     for value in ["access", "secret", "eu-west-1"] {
         network.edit("secrets/backup.env", "FILL_IN", value);
     }

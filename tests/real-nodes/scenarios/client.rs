@@ -1,6 +1,6 @@
 //! A minimal Stellar client, for networks with the passphrase of `--quickstart`.
 //!
-//! Test accounts are numbered, and the key of account N repeats N. The only transaction creates such an account.
+//! Test accounts are numbered, and the key of account N repeats N. Each payment creates one such account.
 
 use std::time::Duration;
 
@@ -50,12 +50,14 @@ fn transaction(account: u16) -> String {
         // Fee, sequence number, no conditions, no memo, and one CREATE_ACCOUNT without a source.
         &words(&[1000, 0, account.into(), 0, 0, 1, 0, 0, 0]),
         &public_key(account),
+        // The balance in stroops, as 64 bits, and no extension.
         &words(&[0, 1_000_000_000, 0]),
     ]
     .concat();
     let signature = root.sign(digest(&SHA256, &[network.as_ref(), &transaction].concat()).as_ref());
     let envelope = [
         &transaction[..],
+        // One signature: the key's last four bytes as a hint, the length, and the bytes.
         &words(&[1]),
         &key[28..],
         &words(&[64]),
@@ -128,6 +130,7 @@ impl Rpc {
     }
 
     pub(crate) async fn has_account(&self, account: u16) -> Option<bool> {
+        // A ledger key in XDR. The zeros are its type, ACCOUNT, and the key type, Ed25519.
         let key = BASE64_STANDARD.encode([&[0; 8][..], &public_key(account)].concat());
         let result = self.call("getLedgerEntries", json!({ "keys": [key] })).await?;
         Some(result["entries"][0].is_object())

@@ -42,6 +42,7 @@ pub(crate) async fn wait_for_rollout(nodes: &UserManagedNodes, count: usize, old
             last_reasons = reasons;
         }
 
+        // `Loaded` and `Linked` are the reasons of `PeersReady` that need no restart.
         let is_idle = |line: &&str| {
             let has = |reason| line.split([' ', ',']).any(|word| word == reason);
             line.starts_with("validator") && has("PodReady") && has("UpToDate") && (has("Loaded") || has("Linked"))
@@ -74,7 +75,8 @@ pub(crate) fn good_change() -> Value {
 
 /// Returns a protected Helm release with one validator for each seed number.
 ///
-/// Without an archive, a pod must come back within the ledgers that its peers remember.
+/// Without an archive, a pod must come back within the ledgers that its peers remember. These settings extend
+/// that to 90 ledgers: see docs/archives.md.
 pub(crate) fn protected_release(name: &str, seeds: impl IntoIterator<Item = usize>) -> Release {
     let release = Release::new(name, seeds).with_config("PUBLIC_HTTP_PORT", true);
     release

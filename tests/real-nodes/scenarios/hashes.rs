@@ -44,6 +44,7 @@ impl Hashes {
                 validators.insert(name);
             }
 
+            // A ledger counts as new if it is at least five beyond the newest one known at the first poll.
             let first = *first.get_or_insert(*self.0.last_key_value()?.0);
             let common = self
                 .0

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use crate::network::{LONG, Network, has_real_servers, signal_process, version};
 use crate::{NAMESPACE, install};
 
+/// Twice as long as a liveness probe takes to restart a container.
 const OUTAGE: Duration = Duration::from_secs(600);
 
 /// A process to stop: its pod, a part of its command line, and the name of its container.
@@ -107,6 +108,11 @@ async fn captive_core_that_is_silent_during_a_catch_up_is_not_restarted() {
         return println!("skipped: a silent catch-up: only the stand-in can be told to be silent");
     }
     let cluster = install().await;
+    // The mode makes the stand-in's captive core `silent` or `catching-up`. All four end up silent:
+    // - `first` from its start;
+    // - `later` after it has begun a catch-up;
+    // - `restarted` in a new process, which has never been in sync;
+    // - `hung` while in sync. Only this silence is a hang.
     for (name, mode) in [("first", "silent"), ("later", ""), ("restarted", ""), ("hung", "")] {
         let node = json!({
             "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode",

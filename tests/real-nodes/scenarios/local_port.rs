@@ -23,7 +23,7 @@ async fn soroban_limits_restarts_no_pod_and_forward_serves_rpc_locally() {
     let pod_uid = || network.kubectl("get pod b-validator-1-0 -o jsonpath={.metadata.uid}");
     let uid_before = pod_uid();
 
-    // The second run has nothing left to raise.
+    // Both flags select the same network, so the second run has nothing left to raise.
     for (flag, expected) in [
         ("--name=b", "limits are raised"),
         ("--group=b-stellar-peers", "No Soroban limit is below"),
@@ -32,10 +32,10 @@ async fn soroban_limits_restarts_no_pod_and_forward_serves_rpc_locally() {
         assert!(has_succeeded && output.contains(expected), "{flag}");
     }
     assert_eq!(pod_uid(), uid_before);
+    let specs = network.kubectl("get stellarnodes -o jsonpath={..spec}");
     assert!(
-        !network
-            .kubectl("get stellarnodes -o jsonpath={..spec}")
-            .contains("sorobanSettingsKey")
+        !specs.contains("sorobanSettingsKey"),
+        "soroban-limits must remove the field that it set to start the vote"
     );
 
     let _forward = network.forward("--group=b-stellar-peers");

@@ -41,6 +41,7 @@ async fn install() -> Cluster {
     install_overlay("existing-namespace").await
 }
 
+/// Like [`install`], with a folder of `manifests/overlays`. With `cluster`, the operator watches all namespaces.
 async fn install_overlay(overlay: &str) -> Cluster {
     let cluster = Cluster::connect();
     cluster

@@ -26,6 +26,7 @@ const ROOT_CREDENTIALS: [&str; 2] = ["root", "root-secret"];
 pub(crate) struct Minio {
     _server: Child,
     _directory: TempDir,
+    /// The oldest checkpoint whose files the proxy lets through.
     first_served: watch::Sender<u32>,
     /// The header `Authorization` and the URI of each request.
     requests: Arc<Mutex<Vec<(String, String)>>>,

@@ -1,5 +1,8 @@
 //! Drives a private network as its user would: `stellar-operator init` writes a directory of manifests, which the
 //! scenario edits and applies with kustomize.
+//!
+//! `init` writes four validators by default. `--throwaway` gives a ledger each second and checkpoints of 8 ledgers.
+//! `--quickstart` sets the passphrase for which `client` signs.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -139,6 +142,7 @@ impl Network {
             "protocolVersion:",
             "protocolVersion: Newest } } } #",
         );
+        // The stand-in always runs at the pace of `--throwaway`. The real stellar-core ignores these variables.
         let env = "[{name: STAND_IN_CHECKPOINT, value: '8'}, {name: STAND_IN_LEDGER_SECONDS, value: '1'}]";
         network.edit(
             "every-validator.yaml",

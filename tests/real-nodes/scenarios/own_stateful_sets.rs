@@ -133,6 +133,7 @@ async fn nodes_of_the_chart_keep_voting_through_joins_leaves_and_restarts() {
     nodes.wait_for_list(&FOUR).await;
     assert!(latest_ledger(&nodes) > ledger_before, "the ledger goes on");
 
+    // `restart --all` replaces the pods one at a time.
     nodes.restart_all(&FOUR).await;
 }
 
@@ -178,6 +179,7 @@ async fn stellar_node_with_empty_volume_starts_only_if_the_others_have_a_quorum(
     nodes
         .kubectl("delete --wait=false pvc/data-validator-4-0 pod/validator-4-0", "")
         .expect_success("deleting the StellarNode's volume");
+    // A recovery needs those two stopped, because they may have later ledgers than the StellarNode.
     wait_for("the advice to stop the other two", DEFAULT_TIMEOUT, async || {
         let message = nodes.rows()["validator-4"]["why"].to_string();
         message

@@ -83,6 +83,7 @@ async fn wait_for_more_ledgers(pod: &str, count: u64) {
     .await;
 }
 
+/// Installs or upgrades each release after passing it through `change`. `Release::clone` leaves it unchanged.
 fn upgrade_all(nodes: &UserManagedNodes, releases: &[Release], change: fn(&Release) -> Release) {
     for release in releases {
         change(release).upgrade(nodes).expect_success("an upgrade");

@@ -68,6 +68,7 @@ async fn random_faults_cause_no_fork_and_lose_no_payment() {
     let _forward = network.forward("--port=8000");
     let work_dir = tempfile::tempdir().unwrap();
     let stop_file = work_dir.path().join("stop");
+    // `load` pays once a second until `stop_file` exists. `inf` allows any pause between two payments.
     let mut client = Command::new(std::env::var("PYTHON").unwrap_or("python3".to_owned()));
     client
         .arg(root().join("tests/real-nodes/lanes/pay.py"))

@@ -11,6 +11,8 @@ use crate::minio::Minio;
 use crate::network::{LONG, Network, version};
 
 const FLAGS: &str = "--throwaway --quickstart --validators 1";
+/// With `--throwaway`, checkpoints are 8 ledgers apart.
+const FIRST_CHECKPOINT: u32 = 7;
 const CREDENTIALS: &str = "--env-file own/secrets/backup.env";
 const SERVER_MANIFESTS: &str = "  - rpc.yaml\n  - horizon.yaml\n  - postgres.yaml\n";
 
@@ -77,7 +79,7 @@ async fn wait_until_served(servers: &Servers, account: u16) {
 /// Asserts that the whole backup is intact, and returns the ledger that it can restore.
 fn verify_backup(network: &Network) -> u32 {
     let (is_intact, output) = network.run(&format!("backup verify --all s3://bucket/own {CREDENTIALS}"));
-    assert!(is_intact && output.contains("from 7 to"));
+    assert!(is_intact && output.contains(&format!("from {FIRST_CHECKPOINT} to")));
     let (_, ledger) = output.split_once("restored: ledger ").unwrap();
     ledger.split(' ').next().unwrap().parse().unwrap()
 }
@@ -97,6 +99,7 @@ async fn lost_network(store: &Minio) -> Network {
         ),
         ("postgres", "postgres, newTag:"),
     ] {
+        // Use the image that the nodes have. The old version becomes a comment.
         edit(setting, &format!("{setting} '{}' }} #", version(image).unwrap()));
     }
     edit("  - friendbot.yaml\n", "");
@@ -139,9 +142,10 @@ async fn add_validator(network: &Network) {
     network.run_checked("wait");
 }
 
+/// A complete refill also deletes its marker file from `.well-known`.
 async fn wait_until_refilled(network: &Network) {
     wait_until("the volume has its history back", || {
-        oldest_checkpoint_on_volume(network) == Some(7)
+        oldest_checkpoint_on_volume(network) == Some(FIRST_CHECKPOINT)
             && exec_in_core(network, "ls /data/history/.well-known").trim() == "stellar-history.json"
     })
     .await;

@@ -198,6 +198,7 @@ async fn bad_images_before_and_after_the_protocol_vote_can_be_repaired() {
     rpc.pay(3).await;
 
     edit_versions(&network, &new, &old);
+    // One refusal is for the validator, and one for RPC.
     let refusal = network.try_apply();
     assert!(
         !refusal.success && refusal.stderr.matches("cannot go back").count() == 2,

@@ -108,6 +108,7 @@ impl Files {
 
     /// Asserts that `after` still has all buckets, and all files up to checkpoint `last`, with the same content.
     pub(crate) fn assert_unchanged_up_to(mut self, last: u32, after: &Self) {
+        // A bucket file has no checkpoint, and `None` is less than any `Some`.
         self.0
             .retain(|path, old| checkpoint_of(path) <= Some(last) && after.0.get(path) != Some(old));
         assert!(self.0.is_empty(), "changed: {:?}", self.0.keys());

@@ -1,4 +1,4 @@
-//! Random numbers from a seed, so that a history can be repeated.
+//! Random numbers from a seed, so that a test run can be repeated.
 
 use std::ops::RangeInclusive;
 

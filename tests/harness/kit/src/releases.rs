@@ -57,6 +57,7 @@ impl Release {
         }
     }
 
+    /// The annotation `config` makes each change of the config a change of the pod template.
     fn pod_metadata(&self) -> Value {
         let mut metadata = json!({ "labels": {}, "annotations": { "config": self.config.to_string() } });
         if self.is_protected {

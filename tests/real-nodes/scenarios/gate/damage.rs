@@ -98,6 +98,7 @@ async fn removal_with_a_replaced_config_map_needs_no_manual_step() {
     use_config_map(&network, &nodes, "a");
     wait_for_ready_pods(&network, 4, CONFIG_MAP, "a").await;
 
+    // The removal restarts the other three for their quorum set, but their old template can no longer start.
     use_config_map(&network, &nodes, "b");
     network.kubectl("delete configmap/a stellarnode/validator-4");
 
@@ -110,6 +111,7 @@ async fn removal_with_a_replaced_config_map_needs_no_manual_step() {
 async fn change_just_after_an_eviction_goes_on_trial() {
     let (network, nodes) = create_network("--validators 4", 4).await;
 
+    // The pod returns with the change, and freezes within its trial of 30 s. The change must then go no further.
     network.kubectl("delete pod validator-1-0 --wait=false");
     patch_all(&nodes, &good_change());
     wait_for_ready_pods(&network, 1, r"{.metadata.annotations.example\.org/build}", "2").await;
@@ -125,6 +127,7 @@ async fn change_just_after_an_eviction_goes_on_trial() {
 #[tokio::test(flavor = "multi_thread")]
 async fn halt_releases_no_waiting_change() {
     let (network, nodes) = create_network("--validators 4", 4).await;
+    // `validator-1` stops voting first, so its change is a repair and does not wait. The changes of the others wait.
     let first_cut = Firewall::peer_port("validator-1");
     network.wait_for_condition("validator-1", "Ready", "PodNotReady").await;
     patch_all(&nodes, &good_change());
@@ -161,6 +164,7 @@ async fn hang_is_restarted_beside_a_validator_that_cannot_start() {
     network.wait_for_condition("validator-2", "Voting", "PodReady").await;
 
     assert_closes_ledgers(&nodes, "validator-3", 10).await;
+    // The restart for the hang keeps the old template, so only the repair of `validator-1` has the change.
     assert_eq!(nodes.replaced(&pods), ["validator-2-0"]);
     assert_eq!(changed_pods(&network), ["validator-1-0"]);
 }

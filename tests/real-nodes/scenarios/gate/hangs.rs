@@ -45,6 +45,7 @@ async fn hung_validator_is_reported_then_restarted_and_the_network_resumes() {
     hung_pod.retain(|name, _| name == "validator-2-0");
 
     signal("validator-2", "-STOP");
+    // The operator restarts a hung validator only after five minutes.
     tokio::time::sleep(Duration::from_secs(240)).await;
     let status = nodes.run("peers");
     println!("{status}");

@@ -27,7 +27,7 @@ fn last_ledger(nodes: &UserManagedNodes, name: &str, field: &str) -> Option<u64>
     response["info"]["ledger"][field].as_u64()
 }
 
-/// Waits until this validator has closed ledgers for so many seconds.
+/// Waits until this validator has closed ledgers for so many seconds. With 0, any closed ledger is enough.
 async fn assert_closes_ledgers(nodes: &UserManagedNodes, name: &str, seconds: u64) {
     let mut first_close_time = None;
     wait_for(&format!("ledgers of {name}"), DEFAULT_TIMEOUT, async || {

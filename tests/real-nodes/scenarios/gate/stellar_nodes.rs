@@ -92,6 +92,7 @@ async fn deleting_a_stuck_validator_of_five_does_not_spread_its_bad_image() {
     wait_for_rollout(&nodes, 4, &BTreeMap::new()).await;
     let pods = nodes.pods();
     patch_all(&nodes, &good_change());
+    // The deleted validator never voted again, so the user has to approve going on without it.
     nodes.kubectl(&approval, "").expect_success("the approval");
     wait_for_rollout(&nodes, 4, &pods).await;
 }
