@@ -1,4 +1,7 @@
 //! Tests what the migration steps printed by `import` do with a StatefulSet's volumes and Helm release.
+//!
+//! `Manifests` is the StatefulSet `old`, and `PATHS` puts its ledger under `/ledger`. Each mount is
+//! `VOLUME:PATH[:SUBPATH]`, with a 50Gi claim template whose class is the volume's name. `usual` mounts `disk:/ledger`.
 
 use serde_json::{Value, json};
 

@@ -101,7 +101,7 @@ fn new_validator_copies_the_first_except_for_name_and_seed() {
 #[test]
 fn user_edits_are_kept_and_only_shared_settings_are_copied() {
     let directory = NetworkDirectory::new(&[]);
-    // Earlier releases wrote no Secret type.
+    // Earlier releases wrote no Secret type. The user's editor adds a BOM, trailing spaces and CRLF line endings.
     let secret_type = regex::Regex::new(r", type: [^,]+").unwrap();
     directory.edit(KUSTOMIZATION, |text| {
         format!("\u{feff}{}# mine", secret_type.replace_all(&text, "")).replace('\n', " \r\n")

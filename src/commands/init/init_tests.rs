@@ -149,10 +149,12 @@ fn invalid_or_conflicting_flags_are_refused() {
         &["--name", &format!("{longest}a")][..],
         &["--name=1a"],
         &["--name=a.b"],
+        // A named network needs a generated passphrase, which no other network in the namespace can have.
         &["--name=a", "--quickstart"],
         &["--name=a", "--passphrase=Ours ; 2026"],
         &["--passphrase="],
         &["--passphrase=Ours\n2026"],
+        // These name public networks.
         &["--passphrase=Test SDF Network ; September 2015"],
         &["--passphrase=mainnet"],
         &["--protocol-version=0"],
@@ -253,6 +255,7 @@ fn every_pod_opts_out_of_service_meshes() {
         assert_eq!(labels["istio.io/dataplane-mode"], "none", "{name}");
         assert_eq!(annotations["linkerd.io/inject"], "disabled", "{name}");
 
+        // Only an organisation spans clusters, whose autoscalers could evict two of its validators at once.
         let blocks_autoscaler = annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "false";
         assert_eq!(blocks_autoscaler, name.starts_with("org/"), "{name}");
     }

@@ -58,7 +58,7 @@ fn own_domain(quality: &str) -> String {
     format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='example.org'\nQUALITY='{quality}'\n")
 }
 
-/// Runs `init` with each `trusted` text as a `--trust` file, named `0`, `1` and so on.
+/// Runs `init` with each `trusted` text as a `--trust` file, named `0`, `1` and so on. So `/1:` cites the second.
 fn try_init(network_flag: &str, trusted: &[&str]) -> (TempDir, anyhow::Result<String>) {
     let inputs = tempfile::tempdir().unwrap();
     let mut flags = vec![network_flag.to_owned(), HOME_DOMAIN.to_owned()];
@@ -208,6 +208,7 @@ fn second_run_is_refused_and_overwrites_nothing() {
 #[test]
 fn check_reports_conflicts_between_overlays() {
     type Change = fn(&mut [Overlay; 3]);
+    // Overlay 1 implies that the organisation has a key which the quorum sets of overlays 2 and 3 do not list.
     let others_lack_a_key = &["2 quorumSet: the set lacks G", "3 quorumSet: the set lacks G"];
     #[rustfmt::skip]
     let cases: [(&str, Change, &[&str]); _] = [
@@ -225,6 +226,7 @@ fn check_reports_conflicts_between_overlays() {
             first.seed["stringData"]["STELLAR_CORE_SEED"] = json!(Seed::random().unwrap().expose());
         }, others_lack_a_key),
         ("extra members in one overlay", |[first, ..]| {
+            // Moves the validators of `o0.example` to the organisation's home domain.
             replace_in_config(first, "quorumSet", "\"o0.example\"\nPUBLIC", "\"example.org\"\nPUBLIC");
         }, others_lack_a_key),
         ("duplicate address", |[first, ..]| replace_in_config(first, "quorumSet", "core-2.", "core-3."),
@@ -277,7 +279,8 @@ fn only_quorum_settings_are_copied_from_a_trusted_config() {
     }
 }
 
-/// The `first-start` overlay lets the first validator vote before the other two exist.
+/// The `first-start` overlay lets the first validator vote before the other two exist. It is needed if the regular
+/// quorum set cannot be satisfied without them. `UNSAFE_QUORUM` and `FAILURE_SAFETY` only make such a set valid.
 #[test]
 fn first_start_overlay_is_written_only_when_others_form_no_quorum() {
     #[rustfmt::skip]
@@ -312,6 +315,7 @@ fn assert_first_start_trusts_only_itself_and_others(case: &str, directory: &Temp
     let patch = parse_documents("patch", &read(directory, "first-start/validator.yaml")).unwrap();
     json_patch::merge(&mut first.node["spec"], &patch[0]["spec"]);
     let spec = serde_json::from_value(first.node["spec"].clone()).unwrap();
+    // Any key outside the trusted config will do.
     let own_key = public_key(100);
 
     let set = QuorumSet::of_validator(&spec, &own_key).expect(case);
@@ -454,7 +458,8 @@ fn init_notes_settings_of_a_trusted_config_that_it_leaves_out() {
 
 #[test]
 fn init_and_check_warn_when_trusted_config_has_no_address() {
-    let (directory, output) = init(&[&config_trusting(3).replace("ADDRESS", "#")]);
+    let addresses_commented_out = config_trusting(3).replace("ADDRESS", "#");
+    let (directory, output) = init(&[&addresses_commented_out]);
 
     assert!(output.contains("no peer to connect to"), "{output}");
     let messages = check_messages(&render(&directory)).concat();

@@ -100,6 +100,7 @@ fn usable_network_has_one_finished_stage_per_component() {
 
 #[test]
 fn first_blocked_stage_names_the_most_specific_cause() {
+    // The CRD defaults `observedGeneration` to -1, which stays until an operator has seen the node.
     let unseen = json!({ "status": { "observedGeneration": -1, "conditions": null } });
     let unavailable = json!({ "status": { "availableReplicas": null } });
     let pull_failure =

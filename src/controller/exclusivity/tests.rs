@@ -1,6 +1,8 @@
 //! Tests which validator may start when several *rivals* are configured with the same seed or database.
 //!
 //! A *claim* is the operator's memory that it has started a validator with that seed or database.
+//! `taken_into_use` lists what must be checked before a write of the validator's StatefulSet, and `has_it` says whether
+//! a rival's StatefulSet already holds the seed or database. A validator that is running is not checked again.
 
 use kube::core::DeserializeGuard;
 use serde_json::{Value, json};
@@ -35,7 +37,7 @@ fn claim(claims: &Claims, kind: Exclusive, node: &StellarNode) {
     claims.start(node, &[kind]).unwrap().claim(node);
 }
 
-/// Returns the rival that `node` has to wait for, judging only by specs and claims.
+/// Returns the rival that `node` has to wait for, judging only by claims and the specs of the cached `nodes`.
 fn holder(claims: &Claims, kind: Exclusive, node: &StellarNode, nodes: &[Arc<GuardedNode>]) -> Option<String> {
     let contest = Contest {
         kinds: vec![kind],
@@ -214,7 +216,7 @@ fn started_validator_holds_seed_until_it_is_suspended_or_deleted() {
     assert_eq!(
         holder(&claims, Seed, &younger, &both).as_deref(),
         Some("older"),
-        "no rival has a claim, so age decides"
+        "if the younger had to start again, its claim would not outrank an older rival"
     );
 
     // Once the younger validator is suspended, the older can start.

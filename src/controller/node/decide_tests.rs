@@ -53,7 +53,7 @@ fn with_new_config() -> StellarNode {
 fn assert_decision(case: &str, decision: &Decision, writes: &[&str], reasons: &[&str]) {
     assert_eq!(writes_of(decision), writes, "{case}");
     assert_eq!(reasons_of(decision), reasons, "{case}");
-    // Only the adoption of a StatefulSet needs a second pass.
+    // `again` requests a second pass. In these cases, only the adoption of a StatefulSet needs one.
     assert_eq!(decision.again, writes == ["StatefulSet metadata"], "{case}");
 }
 

@@ -1,4 +1,7 @@
 //! Tests how a snapshot is assembled: which objects belong to a validator, and when cached conversions are redone.
+//!
+//! In `Objects`, `lists` has the ConfigMaps that are labelled as peer lists, `foreign` has the metadata of any
+//! ConfigMap, and `known` is the cache of conversions.
 
 use kube::core::DeserializeGuard;
 use serde_json::{Value, json};
@@ -33,7 +36,7 @@ fn config_map_with_a_nodes_config_is_never_managed_as_peer_list() {
         }
         json!({ "metadata": { "name": name, "namespace": "n", "labels": labels } })
     };
-    // There is no node `c`, so only `c-config` is free to become a peer list.
+    // Node `x` keeps its config in `x-config`. There is no node `c`, so only `c-config` is free to become a peer list.
     let objects = Objects {
         nodes: vec![node_with_list("a", "b-config"), node_with_list("b", "c-config")],
         foreign: vec![parse(config_map("b-config", None)), parse(config_map("c-config", None))],
@@ -224,6 +227,7 @@ fn forged_objects_affect_no_other_namespace() {
 #[test]
 fn cached_conversions_are_redone_when_objects_change() {
     let node = |port: u16| {
+        // The cache recognises a changed spec by its generation.
         let metadata = json!({ "name": "a", "namespace": "n", "uid": "a", "generation": port });
         validator_node(&metadata, &json!({ "seedSecretRef": "seed", "peerPort": port }))
     };

@@ -71,7 +71,7 @@ impl Cluster {
 
         let caches = Caches::start(&Client::new(service, "n"), &Scope::All, "n");
         let cluster = Self { caches, events };
-        assert!(cluster.is_cycle_triggered().await);
+        assert!(cluster.is_cycle_triggered().await, "the initial lists trigger a cycle");
         cluster
     }
 
@@ -209,6 +209,7 @@ proptest! {
             let overrides = json!({ "metadata": { "resourceVersion": version.to_string(), "labels": labels } });
             let pod: Pod = from_value(object(&name, &instance, &overrides)).unwrap();
             let names = HashSet::from(["x", "y"].map(|name| NameDigest::in_namespace_of(&pod, name)));
+            // A pod is deleted (0), is part of an unfinished (1) or finished (2) relist, or is added or modified.
             let events = match change {
                 0 => vec![Event::Delete(pod)],
                 1 => vec![Event::Init, Event::InitApply(pod)],
@@ -229,7 +230,7 @@ proptest! {
             });
             prop_assert_eq!(found, expected);
             prop_assert_eq!(cache.versions(), SplitStore::new(plain.clone()).versions());
-            // All of these pods have the same JSON structure, so the packed ones share a single skeleton.
+            // All of these pods have the same JSON structure, so the packed ones share one copy of it (a *skeleton*).
             let packed = cache.lock();
             prop_assert_eq!(packed.current.skeletons.len(), packed.current.entries.len().min(1));
         }

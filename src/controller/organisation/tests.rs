@@ -5,7 +5,10 @@
 //!
 //! `Cluster::new(network, local, members)` runs the `local` validators of an organisation, one for each letter. They
 //! all vote, and the first has a changed spec, whose hash goes from `old` to `new`. The time is second 1000. A *hold*
-//! is the reason why the first validator may not restart.
+//! is the reason why the first validator may not restart. `report(ledger, exceptions)` makes its pod report that
+//! ledger, with all other members present apart from the exceptions.
+//!
+//! Messages call member `c` either `core-c`, as the spec lists it, or `stellar/c`, after its StellarNode.
 
 use std::sync::Arc;
 
@@ -128,7 +131,8 @@ fn voting_validator_restarts_only_when_pod_reports_all_remote_members() {
 
 #[test]
 fn spec_change_waits_for_spaced_window_and_stable_remote_members() {
-    // The default spacing of 128 ledgers leaves `b` the windows at 264 and 660. It also counts from any absence.
+    // The default spacing of 128 ledgers leaves every 11th window, so `b` keeps those at 264 and 660.
+    // A restart must also wait for 128 ledgers after any other member was last missing.
     let next_window = "264 to 267, and opens in about 18 min at 5 s per ledger (may be overridden)";
     let later_window = "660 to 663, and opens in about 33 min at 5 s per ledger (core-c was missing at ledger 140)";
 
@@ -330,6 +334,7 @@ fn restart_needs_no_report_or_window_when_all_members_are_local() {
         cluster.validator(2).pod = None;
     };
     let waits_for_c = Some("stellar/c");
+    // The holds are for mainnet and for a private network. Only the latter drops a suspended or deleted member.
     #[rustfmt::skip]
     let cases: [(&str, Change, Option<&str>, Option<&str>); 8] = [
         ("all vote", |_| {}, None, None),
@@ -527,6 +532,7 @@ fn budget_blocks_eviction_while_another_member_is_missing() {
 #[test]
 fn closed_budget_is_not_rewritten_until_missing_member_returns() {
     let mut cluster = Cluster::new("mainnet", "a", "abc");
+    // A strict budget is stored with `max_unavailable: None`. Its limit, here 0, is in `strict_budgets`.
     let stored = PublishedBudget {
         uid: "budget".to_owned(),
         resource_version: "1".to_owned(),

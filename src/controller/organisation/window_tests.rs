@@ -16,6 +16,7 @@ use crate::util::exhaustive::case_count;
 const LEDGER_SECONDS: u32 = 5;
 
 /// The max time that stellar-core may take to stop for the windows to be safe, as stated in docs/design.md.
+/// It is the gap between two open ranges, less the two ledgers to notice an absence and the max age of a report.
 const MAX_STOP_DELAY: u32 = (LENGTH - OPEN_LEDGERS - 2) * LEDGER_SECONDS - MAX_REPORT_AGE.as_secs() as u32;
 
 /// The timing of one operator and its validator.
@@ -137,7 +138,7 @@ fn outages_overlap_only_when_stopping_takes_longer_than_documented() {
 
     assert_eq!(MAX_STOP_DELAY, 25);
     assert_eq!(max_down(MAX_STOP_DELAY), 1);
-    // With one second more, the first member would still be seen as missing just as the second's window opens.
+    // One second more is still safe, as the absence then shows just when the second window opens. Two are too many.
     assert_eq!(max_down(MAX_STOP_DELAY + 2), 2);
 }
 
@@ -148,6 +149,7 @@ fn bad_version_reaches_only_one_cluster_if_it_fails_within_the_spacing() {
         ("no spacing, immediate failure", 0, 1, 1),
         ("no spacing, delayed failure", 0, 130, 3),
         ("failure early in the spacing", 128, 130, 1),
+        // The others need the last two ledgers of the spacing to notice the failure.
         ("failure late in the spacing", 128, 126 * LEDGER_SECONDS, 1),
     ] {
         // The restart itself goes unnoticed, so the outage begins when the new version fails.
@@ -160,6 +162,7 @@ fn bad_version_reaches_only_one_cluster_if_it_fails_within_the_spacing() {
             spacing: Spacing { ledgers: spacing },
         };
 
+        // The worst case: the first member begins in the last open ledger of its window.
         let first_ledger = 3;
         let outcome = simulate(&vec![timing; 3], first_ledger);
 

@@ -16,7 +16,7 @@ use crate::controller::status::peers::PeersReport;
 use crate::crd::QuorumStatus;
 use crate::util::exhaustive::case_count;
 
-/// Returns `true` if the report lets a suspended validator stop.
+/// Returns `true` if the report lets a suspended validator stop, which it does by setting `Joined` to false.
 fn is_released(report: &PeersReport) -> bool {
     let mut conditions = report.conditions.iter();
     conditions.any(|finding| finding.condition() == ConditionType::Joined && !finding.status)

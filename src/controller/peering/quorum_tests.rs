@@ -83,6 +83,7 @@ fn deleted_validator_stays_in_set_while_its_pod_runs_in_the_namespace() {
 
 #[test]
 fn threshold_and_members_never_change_in_the_same_step() {
+    // The specs ask for 51 %, while the current set has 67 %.
     let mut validators = network("abc");
     for validator in &mut validators {
         validator.made_quorum.as_mut().unwrap().percent = 51;
@@ -94,6 +95,7 @@ fn threshold_and_members_never_change_in_the_same_step() {
     };
     assert_eq!(next_size_and_percent(&validators), (3, 51));
 
+    // If a validator also joins, the members change first.
     validators.push(validator('d', Some("abc")));
     assert_eq!(next_size_and_percent(&validators), (4, 67));
 }

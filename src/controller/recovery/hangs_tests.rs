@@ -1,7 +1,9 @@
 //! Tests when an unresponsive stellar-core counts as hung, and what keeps the operator from restarting it.
 //!
 //! A hang is reported after 60 s, and restarts the validator after 300 s. A second restart waits for a backoff of
-//! 900 s. A *need* is a pending restart. That for a hang has the cause `NotLinked`, as `Cause` has no variant for it.
+//! 900 s. A *need* is a pending restart. `Cause` has no variant for a hang, so its need has the cause `NotLinked`.
+//!
+//! A rollout in the same group blocks the restart, as the change may have caused the hang. The time is second 1000.
 
 use std::sync::Arc;
 
@@ -71,6 +73,7 @@ impl Cluster {
         self.needs.entry(id(name)).or_default().push(need);
     }
 
+    /// Lets a validator in the group of `namespace` hold a restart slot for a spec change.
     fn add_template_slot(&mut self, namespace: &str) {
         let slot = Slot {
             group: list_id(namespace),
@@ -86,6 +89,7 @@ impl Cluster {
             .insert(id("a"), LedgerCondition::new(reason, ""));
     }
 
+    /// Makes the validator part of an unfinished recovery, in which it catches up from a single source.
     fn make_follower(&mut self, name: &str) {
         let started = Started {
             follows: Some("source".to_owned()),
@@ -97,6 +101,7 @@ impl Cluster {
         });
     }
 
+    /// Records an earlier restart for a hang, which starts the backoff.
     fn record_restart(&mut self, seconds_ago: i64) {
         let record = HangRestart {
             at: at(1000 - seconds_ago),

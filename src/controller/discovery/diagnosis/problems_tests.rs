@@ -1,4 +1,6 @@
 //! Tests how a full or corrupt volume and an outdated release are diagnosed, and how they appear in the status.
+//!
+//! Problems are matched to nodes by name, so the tests of the plan put even a validator in `consumers_to_diagnose`.
 
 use ProblemReason::*;
 use serde_json::json;

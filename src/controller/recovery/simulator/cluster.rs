@@ -105,6 +105,7 @@ impl World {
         };
         let pod = node.pod.as_ref();
         // A *frozen* pod has lost its machine, so its status no longer changes and Kubernetes cannot replace it.
+        // The fault `is_controller_late` also leaves every existing pod as it is.
         if pod.is_some_and(|pod| pod.is_frozen || self.faults.is_controller_late) {
             return;
         }

@@ -359,6 +359,7 @@ impl World {
     /// Rotates the seed of a validator with a generated set. Written sets are skipped, as they would need editing too.
     fn new_seed(&mut self, index: usize) {
         let instance = &mut self.instances[index];
+        // A `KeySet` has one bit for each key, which limits the number of rotations.
         let has_unused_key = instance.key.0 + NEW_KEY_OFFSET < u64::BITS as usize;
         if instance.written_set.is_none() && has_unused_key {
             instance.key = Key(instance.key.0 + NEW_KEY_OFFSET);

@@ -211,11 +211,12 @@ impl Fingerprint<'_> {
             (Some(marker), Some(template)) => marker.start_without_permit(&template.volume, ledger).is_some(),
             _ => false,
         };
+        let looks_left_behind = pvc.record.is_none() && node.is_some_and(|node| pvc.created < node.created);
         self.add(KeySet::parse(&report.earlier_keys).0);
         self.add_flags(&[
             data.has_caught_up,
             data.is_rolled_back,
-            pvc.record.is_none() && node.is_some_and(|node| pvc.created < node.created),
+            looks_left_behind,
             report.is_marked,
             report.claim.is_some(),
             report.claim.as_ref() == Some(&pvc.uid),

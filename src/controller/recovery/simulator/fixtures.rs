@@ -23,7 +23,8 @@ pub(super) const COMMON: &[Disturbance] = &[
     BlockReportPort,
 ];
 
-/// The remaining disturbances. `SwapClaims` is missing because any fork after it is excused.
+/// Rarer disturbances. Those that need an external archive or a backup are listed in `search_tests`.
+/// `SwapClaims` is missing because the operator cannot detect it, and so is not blamed for any fork after it.
 pub(super) const UNCOMMON: &[Disturbance] = &[
     LosePods(First),
     LosePods(All),

@@ -32,7 +32,7 @@ fn disturbance() -> impl Strategy<Value = Disturbance> {
         Partition,
     ];
 
-    // The mask selects either a single validator or any subset.
+    // The mask selects either a single validator or any subset, of at most seven validators.
     let mask = prop_oneof![(0..7_u64).prop_map(|index| 1 << index), 0..128_u64];
     let on_random_validators = (prop::sample::select(kinds), mask).prop_map(|(kind, mask)| kind(Who::These(mask)));
     prop_oneof![on_random_validators, prop::sample::select([COMMON, UNCOMMON].concat())]
@@ -47,6 +47,7 @@ fn run_history(world: World, history: &[(Disturbance, usize)]) -> Result<(), Box
             match trace.step()? {
                 Progress::Changed => {}
                 Progress::AtRest => break,
+                // The network has forked in a way that the operator cannot prevent, so nothing is left to check.
                 Progress::Excused => return Ok(()),
             }
         }

@@ -20,6 +20,9 @@ const LEDGER_RETENTION: i64 = 600;
 /// The number of ledgers by which a pod must advance during a wait to prove that it is voting.
 const REQUIRED_ADVANCE: u32 = 2;
 
+/// How far ahead of its own ledger a lagging stellar-core believes the network to be.
+const BELIEVED_LAG: u32 = 30;
+
 /// Tracks the ledger number of one pod.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ProgressTracker {
@@ -200,7 +203,7 @@ impl World {
             // Only a lagging stellar-core reports where it believes the network to be. That belief is stale: just
             // ahead of its own ledger, however far the network has moved on.
             network_ledger: if instance.is_lagging {
-                Some(ledger.number + 30)
+                Some(ledger.number + BELIEVED_LAG)
             } else {
                 None
             },

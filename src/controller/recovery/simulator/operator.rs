@@ -71,7 +71,8 @@ impl World {
 
     /// Begins a write to a node. Returns `None` if the write fails, or if the node does not exist.
     fn begin_write(&mut self, id: &NodeId) -> Option<&mut Node> {
-        // Scramble the counter, so that the same write does not fail in every cycle.
+        // Roughly one write in `every` fails. Squaring the counter and dividing it by an arbitrary 7 scrambles it, so
+        // that the same write does not fail in every cycle.
         let serial = self.next_serial();
         let fails = self
             .faults
