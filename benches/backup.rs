@@ -56,6 +56,7 @@ async fn main() {
         "| checkpoints | large file | until | requests | seconds | MB moved | MiB of memory |\n|---|---|---|---|---|---|---|"
     );
 
+    // "Safe" means that the backup has reached the archive's last ledger.
     let mut rows = Vec::new();
     // Three ages, each ten times the last, and the youngest again with one large bucket file.
     for (checkpoints, megabytes) in [(81, 0), (810, 0), (8100, 0), (81, 1000)] {
@@ -86,6 +87,7 @@ async fn main() {
 async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 3] {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
+    // The archive lies inside the object store, so it also serves as the complete backup `s3://bucket/whole`.
     let archive = root.join("store/bucket/whole");
     let mut source = source(&archive, checkpoints, megabytes);
     let (last, hash) = publish(&mut source, &archive, checkpoints);
@@ -148,6 +150,7 @@ async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 3] {
     ]
 }
 
+/// Polls until `is_done`, kills the process, and returns its cost. Resets [`TRAFFIC`].
 async fn measure_until(mut process: Child, is_done: impl AsyncFn(&mut Child) -> bool) -> Cost {
     let start = Instant::now();
     let status = format!("/proc/{}/status", process.id().unwrap());

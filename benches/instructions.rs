@@ -95,6 +95,7 @@ fn main() -> ExitCode {
     let done = match arguments[..] {
         [] => check(),
         ["write"] => write(),
+        // The program starts itself under valgrind with these arguments.
         ["reviews", name, rounds] => run_reviews(name, rounds),
         ["worst", name, size] => run_worst(name, size),
         ["cycles", size] => run_cycles(size),
@@ -153,7 +154,7 @@ fn run_cycles(size: &str) -> anyhow::Result<()> {
         let plan = black_box(make_plan(&observed, &options));
         ensure!(
             [plan.lists.len(), plan.records.len()] == [usize::from(changed); 2],
-            "a change costs one list and one record, and rest costs none"
+            "only a change writes a peer list and a membership annotation, one of each"
         );
         // The C library sorts freed memory at the next large allocation. That work belongs to the part that freed it.
         drop((plan, observed));
@@ -246,6 +247,7 @@ fn check() -> anyhow::Result<()> {
         })
     });
 
+    // In the order of `CYCLES`.
     let what = [
         "the first snapshot",
         "the first decision",

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 use stellar_strkey::ed25519::PublicKey;
 
-/// A kind of review.
+/// A kind of review. Names that start with `quorum-` enlarge `quorumSet`, and those with `core-` enlarge `coreConfig`.
 pub(crate) struct Worst {
     pub(crate) name: &'static str,
     /// The smaller of the two compared sizes.
@@ -214,6 +214,7 @@ fn key(number: usize) -> String {
     PublicKey(bytes).to_string().as_str().to_owned()
 }
 
+/// A `[[VALIDATORS]]` entry named `v{number}`, followed by the lines in `more`.
 fn entry(number: usize, domain: &str, more: &str) -> String {
     format!(
         "[[VALIDATORS]]\nNAME='v{number}'\nHOME_DOMAIN='{domain}'\nPUBLIC_KEY='{}'\n{more}",
@@ -221,7 +222,7 @@ fn entry(number: usize, domain: &str, more: &str) -> String {
     )
 }
 
-/// The validator has no home domain and fits into none of the listed ones.
+/// `size` home domains of one validator each. The reviewed node has no home domain, and fits into none of them.
 fn domains(size: usize) -> String {
     let mut text = lines(size, |i| {
         format!("[[HOME_DOMAINS]]\nHOME_DOMAIN='d{i}'\nQUALITY='HIGH'")
@@ -232,7 +233,7 @@ fn domains(size: usize) -> String {
     text
 }
 
-/// The validator could be any of these, and the set is refused for each of them.
+/// `size` entries in the node's home domain. Any could be the node itself, and `FAILURE_SAFETY` is too high for each.
 fn one_domain(size: usize) -> Value {
     let mut text = "FAILURE_SAFETY=999\n[[HOME_DOMAINS]]\nHOME_DOMAIN='d'\nQUALITY='MEDIUM'\n".to_owned();
     for number in 0..size {
@@ -243,7 +244,7 @@ fn one_domain(size: usize) -> Value {
     node
 }
 
-/// Names first, and then sets of one validator each that use them.
+/// `size` aliases in `NODE_NAMES`, and as many inner sets, each with one defined and one undefined alias.
 fn names(size: usize) -> String {
     let mut text = format!(
         "NODE_NAMES=[{}]\n[QUORUM_SET]\nVALIDATORS=['{}']\n",
@@ -266,7 +267,7 @@ fn inner_sets(size: usize) -> String {
         })
 }
 
-/// A long name that every problem below it repeats.
+/// A table with a long name and `size` unknown keys. The error about each key repeats that name.
 fn long_name(size: usize) -> String {
     format!(
         "[QUORUM_SET.{}]\n{}",
@@ -275,7 +276,7 @@ fn long_name(size: usize) -> String {
     )
 }
 
-/// Archives with the names of validators.
+/// Defines each archive twice: in a validator's entry, and under that validator's name in `coreConfig`.
 fn archives_twice(size: usize) -> Value {
     let mut text = "[[HOME_DOMAINS]]\nHOME_DOMAIN='d'\nQUALITY='MEDIUM'\n".to_owned();
     for number in 0..size {

@@ -1,4 +1,4 @@
-//! Runs this program under valgrind and reads what its parts cost.
+//! Runs this program again under valgrind, and reads the cost of each *part*: the code between two calls of [`mark`].
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::{env, fs, io, thread};
 
 use anyhow::{Context as _, bail, ensure};
 
-/// The function of the C library that [`mark`] calls.
+/// The function of the C library that [`mark`] calls. callgrind writes a file and resets its counts at each call.
 const MARK: &str = "sched_yield";
 /// The functions of the C library that allocate.
 const ALLOCATE: [&str; 5] = ["malloc", "calloc", "realloc", "aligned_alloc", "posix_memalign"];

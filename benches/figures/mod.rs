@@ -57,10 +57,11 @@ fn figures(result: &str) -> Vec<(String, &str)> {
             _ => count(line),
         }
     });
+    // Drop what is not a number, such as the headers of tables.
     figures.filter(|(_, value)| ratios(value, value) != "-").collect()
 }
 
-/// The ratio of a goal. Its name has what it is compared with, unless that is only a number.
+/// The ratio in a goal's row: `| reviews | 35,323 | Go: 2,842 | 12.0 |` gives `reviews / Go` and `12.0`.
 fn goal(line: &str) -> Option<(String, &str)> {
     let cells: Vec<&str> = line.split('|').map(str::trim).collect();
     let [_, what, _, compared, ratio, ..] = cells[..] else {
@@ -86,6 +87,7 @@ fn count(line: &str) -> Option<(String, &str)> {
 }
 
 /// The median in a line of divan's tree: `│  ├─ 100    305 µs   │ 4.648 ms   │ 369.3 µs   │ …`.
+/// Its name is its path in the tree, which `tree` tracks from line to line. Each level is indented by three columns.
 fn time<'a>(line: &'a str, tree: &mut Vec<&'a str>) -> Option<(String, &'a str)> {
     let Some((branch, rest)) = line.split_once("─ ") else {
         if line.contains("fastest") {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 
-/// The variable with a file for the rows, for `make bench`.
+/// The environment variable with which `make bench` names the rows' output file.
 const ROWS: &str = "BENCH_ROWS";
 
 /// The bound of a ratio.
@@ -16,7 +16,7 @@ pub(crate) enum Goal {
     Below(f64),
 }
 
-/// One row.
+/// One goal. `what`, `measured` and `compared` (the reference) are the texts of its first three cells.
 pub(crate) struct Row {
     pub(crate) what: String,
     pub(crate) measured: String,

@@ -66,6 +66,7 @@ fn stateful_set(node: &StellarNode) -> Value {
     object
 }
 
+/// A Ready pod whose init container left `report`, which says what peers the pod loaded.
 fn pod(stateful_set: &Value, number: usize, report: &Report) -> Value {
     let name = name(number);
     let mut labels = stateful_set["spec"]["template"]["metadata"]["labels"].clone();
@@ -113,7 +114,7 @@ pub(crate) fn objects(count: usize) -> Objects {
         objects.stateful_sets.push(deserialize::<StatefulSet>(set.clone()));
         sets.push(set);
     }
-    // First build them without reports, to get the list that they have loaded.
+    // Plan once with pods that found no peer list, to get the list. Then rebuild the pods as having loaded it.
     objects.pods = (0..count)
         .map(|number| deserialize::<Pod>(pod(&sets[number], number, &Report::of_nothing())))
         .collect();
@@ -150,6 +151,7 @@ pub(crate) fn move_one(objects: &mut Objects) {
     objects.pods[0] = Arc::new(pod);
 }
 
+/// The default options, except that validators restart only when their group is not connected.
 pub(crate) fn options() -> Options {
     Options {
         restart: RestartMode::Unlinked,

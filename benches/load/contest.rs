@@ -1,4 +1,5 @@
-//! Starts all servers, and puts each in turn under three loads: full speed, a steady rate, and new connections.
+//! A *contest* starts the webhook and the servers that it is compared with (see [`Kind`]), and puts each in turn under
+//! three loads: full speed, a steady rate, and new connections. The load generator is oha.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -103,7 +104,7 @@ impl Contest {
     }
 }
 
-/// Builds a tool once per machine; returns its directory.
+/// Runs a script that builds a tool once per machine, and returns the tool's directory, which the script prints.
 fn tool(script: &str) -> anyhow::Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join(script);
     let output = Command::new(&script).stderr(Stdio::inherit()).output();

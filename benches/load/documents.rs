@@ -33,6 +33,7 @@ fn text((line, piece): (&str, &str), pieces: usize, lines: usize) -> String {
     text
 }
 
+/// About 490 KB of lines such as `k1.a.a.a=1`, in which each dot makes a table.
 pub(crate) fn dotted_keys() -> String {
     text(LINES[0], 70, 3300)
 }
@@ -42,6 +43,7 @@ pub(crate) fn random() -> String {
     static COUNT: AtomicUsize = AtomicUsize::new(1);
     // Knuth's multiplicative hash.
     let random = (COUNT.fetch_add(1, Ordering::Relaxed) * 2_654_435_761) >> 8;
+    // The divisions make the three choices independent: one of 9 lines, 5 line lengths and 6 total sizes.
     let pieces = [0, 1, 3, 9, 70][random / 9 % 5];
     let total_pieces = [2400, 4900, 9900, 14_900, 29_000, 85_000][random / 45 % 6];
     text(LINES[random % 9], pieces, total_pieces / (pieces + 1))

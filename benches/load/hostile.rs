@@ -46,7 +46,7 @@ struct Attack {
 enum Act {
     /// Sends one tiny request and then stays idle.
     Idle,
-    /// Sends this body without its last byte.
+    /// Sends a body of this length without its last byte.
     IncompleteBody(usize),
     /// Sends a review again after each answer.
     Review(fn() -> Vec<u8>),
@@ -123,6 +123,7 @@ fn worst_review(name: &str, size: usize) -> Vec<u8> {
     worst::review(&(kind.expect("a name from WORST").node)(size))
 }
 
+/// 160 home domains make a review of about 64 KB.
 fn expensive_review() -> Vec<u8> {
     worst_review("quorum-domains", 160)
 }
@@ -219,7 +220,7 @@ pub(crate) fn run(seconds: u32) -> anyhow::Result<()> {
         row("honest reviews in time", reviews.share(), 1.0, Goal::AtLeast(1.0));
         row("probes in time", probes.share(), 1.0, Goal::AtLeast(1.0));
         if let Act::Review(_) | Act::Fuzz = attack.act {
-            let slowest = SLOWEST.swap(0, Ordering::Relaxed) as f64;
+            let slowest = SLOWEST_HOSTILE_MS.swap(0, Ordering::Relaxed) as f64;
             row("its own slowest answer, ms", slowest, 1000.0, Goal::Below(1.0));
         }
         row(
@@ -322,6 +323,7 @@ async fn probe(address: SocketAddr) -> io::Result<()> {
     }
 }
 
+/// Opens one hostile connection, and performs `act` on it.
 async fn act(act: Act, target: SocketAddr, trust: &Trust) -> io::Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((HOSTILE, 0).into())?;
@@ -363,13 +365,13 @@ async fn act(act: Act, target: SocketAddr, trust: &Trust) -> io::Result<()> {
 }
 
 /// The longest wait of a hostile client for an answer, in milliseconds.
-static SLOWEST: AtomicU64 = AtomicU64::new(0);
+static SLOWEST_HOSTILE_MS: AtomicU64 = AtomicU64::new(0);
 
 async fn send_and_time(client: &mut Client, request: &[u8]) -> io::Result<()> {
     let start = Instant::now();
     client.send(request).await?;
     client.response().await?;
-    SLOWEST.fetch_max(start.elapsed().as_millis() as u64, Ordering::Relaxed);
+    SLOWEST_HOSTILE_MS.fetch_max(start.elapsed().as_millis() as u64, Ordering::Relaxed);
     Ok(())
 }
 
@@ -390,13 +392,14 @@ impl ConfinedServer {
         let ports = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
         let [webhook, probes] = ports.map(|listener| listener.local_addr());
         let (webhook, probes) = (webhook?, probes?);
+        // The shell joins the cgroup, and then becomes this program in its server mode, `guarded` (see main.rs).
         let process = Command::new("sh")
             .args(["-c", "echo $$ >\"$0/cgroup.procs\" && exec \"$@\""])
             .arg(&group)
             .arg(std::env::current_exe()?)
             .args(["guarded", &webhook.port().to_string(), &probes.port().to_string()])
             .arg(certificates)
-            // The server's standard input closes when this process ends for any reason.
+            // The server exits when its standard input closes, so it cannot outlive this process.
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

@@ -19,7 +19,7 @@ const TICKS: f64 = 100.0;
 /// Time limit for the first answer of a server.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The two cores that a contest needs.
+/// The CPU cores of the server and of the load generator.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cores {
     pub(crate) server: usize,
@@ -72,10 +72,10 @@ impl Server {
             command.args(["serve", kind.name(), &port]);
             command
         };
-        // The server's standard input closes when this process ends for any reason.
+        // The server exits when its standard input closes, so it cannot outlive this process.
         command.arg(certificates).stdin(Stdio::piped()).stdout(Stdio::null());
         if kind == Kind::Go {
-            // The server logs at its start what it serves.
+            // Hide the Go server's startup log.
             command.stderr(Stdio::null());
         }
         let process = command.spawn().context("taskset cannot be started")?;
@@ -108,7 +108,7 @@ impl Server {
     /// The CPU time so far in seconds.
     pub(crate) fn cpu(&self) -> anyhow::Result<f64> {
         let stat = self.proc("stat")?;
-        // Fields 14 and 15, counted from field 3 behind the name, which may have blanks.
+        // User and system time are fields 14 and 15. Field 3 follows the name, which may contain spaces.
         let (_, fields) = stat.rsplit_once(") ").context("no name in brackets")?;
         let mut ticks = 0.0;
         for field in fields.split(' ').skip(11).take(2) {

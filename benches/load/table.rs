@@ -1,4 +1,7 @@
-//! The figures of a contest as tables, and the goals.
+//! Prints the results of the load benchmark: a table of figures, and the webhook's goals relative to other servers.
+//!
+//! `Ours` is the webhook. `Echo` only returns the request, so it shows the cost of TLS and HTTP. `Plain` (Rust with
+//! kube's types) and `Go` (controller-runtime) make the same mutation as the webhook, written in the usual way.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -8,7 +11,7 @@ use crate::goals::{self, Goal, Row, grouped};
 use crate::oha::{Measurements, STEADY_RATE};
 use crate::servers::Kind;
 
-/// The variable with a file for the table, for `make bench`.
+/// The environment variable with which `make bench` names the table's output file.
 const TABLE: &str = "BENCH_LOAD";
 
 /// The median of all rounds.
@@ -23,6 +26,7 @@ fn per_core(rounds: &Rounds) -> f64 {
     1e6 / median(rounds, Measurements::cpu_each)
 }
 
+/// Prints the table and the goals. A missed goal is marked, but is not an error.
 pub(crate) fn show(outcome: &Outcome) -> anyhow::Result<()> {
     let table = table(outcome);
     println!("\n{table}");
@@ -36,12 +40,12 @@ pub(crate) fn show(outcome: &Outcome) -> anyhow::Result<()> {
             .find(|figures| figures.kind == kind)
             .expect("every server was measured")
     };
-    goals::show(&rows(figures_of))
+    goals::show(&goal_rows(figures_of))
 }
 
-fn rows<'a>(figures_of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
+fn goal_rows<'a>(figures_of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
     let ours = figures_of(Kind::Ours);
-    let speed = |kind: Kind, bound: f64| {
+    let throughput_goal = |kind: Kind, bound: f64| {
         let (measured, compared) = (per_core(&ours.full_speed), per_core(&figures_of(kind).full_speed));
         Row {
             what: "reviews of 4 KB a second and core".to_owned(),
@@ -51,7 +55,7 @@ fn rows<'a>(figures_of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
             goal: Goal::AtLeast(bound),
         }
     };
-    let slowest = |what: &str, rounds: fn(&Figures) -> &Rounds| {
+    let p99_goal = |what: &str, rounds: fn(&Figures) -> &Rounds| {
         let p99 = |kind: Kind| median(rounds(figures_of(kind)), |round| round.p99);
         let (measured, compared) = (p99(Kind::Ours), p99(Kind::Go));
         Row {
@@ -66,11 +70,11 @@ fn rows<'a>(figures_of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
     let (measured, compared) = (per_core(&ours.connections), per_core(&echo.connections));
     // Each bound is a ratio to the other server: the operator must reach 0.6 times the speed of the echo, and so on.
     vec![
-        speed(Kind::Echo, 0.6),
-        speed(Kind::Plain, 2.5),
-        speed(Kind::Go, 10.0),
-        slowest("at full speed", |figures| &figures.full_speed),
-        slowest(&format!("at {STEADY_RATE} reviews a second"), |figures| &figures.steady),
+        throughput_goal(Kind::Echo, 0.6),
+        throughput_goal(Kind::Plain, 2.5),
+        throughput_goal(Kind::Go, 10.0),
+        p99_goal("at full speed", |figures| &figures.full_speed),
+        p99_goal(&format!("at {STEADY_RATE} reviews a second"), |figures| &figures.steady),
         Row {
             what: "new TLS connections a second and core".to_owned(),
             measured: grouped(measured),
@@ -81,6 +85,7 @@ fn rows<'a>(figures_of: impl Fn(Kind) -> &'a Figures) -> Vec<Row> {
     ]
 }
 
+/// Returns a Markdown table with a column for each server and a row for each figure.
 fn table(outcome: &Outcome) -> String {
     let Outcome {
         contest: Contest { seconds, rounds },

@@ -1,5 +1,5 @@
 //! Tests that the webhook's responses stay small for the most expensive reviews.
-//! `benches/instructions.rs` measures the time that these reviews take.
+//! `benches/instructions.rs` counts the instructions that these reviews take.
 
 #[path = "../../benches/bodies/worst.rs"]
 mod worst;

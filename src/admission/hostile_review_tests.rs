@@ -121,6 +121,7 @@ proptest! {
     }
 }
 
+/// Two terminal escape sequences, a right-to-left override, and DEL. [`plain`] escapes them all.
 const CONTROL_CHARACTERS: &str = "a\u{1b}[2J\u{9b}1m\u{202e}\u{7f}b";
 
 /// Returns `true` if `text` contains [`CONTROL_CHARACTERS`] in escaped form, and no raw control characters.

@@ -11,6 +11,7 @@ use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 
 const PORT_ANNOTATION: &str = "metadata.annotations[stellar.org/peer-port]";
+/// A pod's revision label adds up to 11 characters to the name, and is limited to 63.
 const MAX_NAME_LENGTH: usize = 52;
 
 fn validator_spec(field: &str, value: Value) -> Value {
@@ -184,6 +185,7 @@ fn peer_port_is_refused_when_another_running_container_declares_it() {
         &["container \"exporter\"", "no other container"],
     );
 
+    // An init container keeps running only with `restartPolicy: Always`.
     let with_init_container = |restart_policy: Option<&str>| {
         let set = set_with_ports(&json!([{ "name": "peer", "containerPort": 11700 }]));
         let init = json!({ "name": "health", "restartPolicy": restart_policy, "ports": [{ "containerPort": 11700 }] });

@@ -213,6 +213,7 @@ fn update_of_metadata_alone_gets_no_patch() {
     for (kind, old) in [("StellarNode", validator("v1")), ("StatefulSet", core_stateful_set())] {
         let is_patched = |new: &Value| mutate_response(&update_review(new, &old)).get("patch").is_some();
         let new_metadata = with_value(old.clone(), "/metadata/finalizers", &json!(["a/b"]));
+        // The first change matters for a StellarNode, and the second for a StatefulSet.
         let mut new_spec = with_spec(old.clone(), "version", "2");
         new_spec["spec"]["template"]["fieldOfTomorrow"] = json!(1);
 

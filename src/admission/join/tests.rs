@@ -71,6 +71,7 @@ fn core_container_and_ports_are_detected_unless_annotations_name_them() {
         let sidecar = template::find_sidecar(&stored).expect(case);
         let info_url = format!("http://127.0.0.1:{}/info", expected.command_port);
         assert_eq!(sidecar["args"][2], info_url, "{case}");
+        // The sidecar is an ordinary container, without probes.
         assert!(!sidecar.to_string().contains("Probe"), "{case}: {sidecar}");
         assert!(sidecar["restartPolicy"].is_null(), "{case}: {sidecar}");
     }
@@ -318,7 +319,7 @@ fn invalid_sidecar_resources_annotation_is_refused() {
 #[test]
 fn update_with_a_surprising_effect_gets_a_warning() {
     let stored = admit_create(&user_set());
-    let sidecar = format!("{POD_SPEC}/containers/2/resources/limits/cpu");
+    let sidecar_cpu = format!("{POD_SPEC}/containers/2/resources/limits/cpu");
 
     #[rustfmt::skip]
     let cases = [
@@ -326,7 +327,7 @@ fn update_with_a_surprising_effect_gets_a_warning() {
             "on the StatefulSet itself"),
         ("template change", POD_ANNOTATIONS, json!({ "a": "b" }), "replaces the pod at once"),
         ("privileged port", POD_ANNOTATIONS, json!({ labels::PEER_PORT: "700" }), "below 1024"),
-        ("edited sidecar", &sidecar, json!("1"), "stellar.org/sidecar-resources"),
+        ("edited sidecar", &sidecar_cpu, json!("1"), "stellar.org/sidecar-resources"),
         ("label used as a switch", POD_LABELS, json!({ labels::JOIN: "true" }), "names a list"),
     ];
     for (case, path, value, expected) in cases {
@@ -369,6 +370,7 @@ fn sidecar_is_added_or_upgraded_only_when_template_changes() {
         let new_metadata = admit_update(&annotate(stored.clone(), &json!({ "a": "b" })), &stored);
         let new_template = admit_update(&with_changed_template(stored.clone()), &stored);
 
+        // `admit_update` acts as an upgraded operator, whose image is `next`.
         assert_eq!(sidecar_image(&new_metadata), sidecar_image(&stored), "{case}");
         assert_eq!(sidecar_image(&new_template), Some(json!("next")), "{case}");
     }

@@ -88,6 +88,7 @@ fn stored_seed_is_tolerated_only_while_its_text_is_unchanged() {
     let clean = validator("v");
     let old = with_field(&clean, CORE_CONFIG, seed_comment(1));
     let suspended = with_field(&old, "spec.suspended", true);
+    // The seed is only in kubectl's copy, as after a patch, or after the API server pruned an unknown field.
     let only_in_annotation = with_field(&applied(&old), CORE_CONFIG, "");
     let with_list = |items: Value| with_field(&clean, "spec.a", items);
 

@@ -47,6 +47,7 @@ impl Generator<'_> {
         usize::from(self.0.next().copied().unwrap_or_default()) % end
     }
 
+    /// Returns `true` with a chance of 1 in `end`. Once the list is used up, every number is 0, which gives `false`.
     fn one_in(&mut self, end: usize) -> bool {
         self.below(end) == 1
     }

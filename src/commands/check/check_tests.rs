@@ -81,6 +81,7 @@ fn temp_file(content: impl AsRef<[u8]>) -> tempfile::NamedTempFile {
 #[test]
 fn join_label_gets_warning_where_it_has_no_effect() {
     let user_managed = include_str!("../../../tests/data/own-statefulset.yaml").replace("NAME", "a");
+    // This text ends the labels of the pod template in that file.
     let label = ", stellar.org/join: stellar-peers }";
     let service = format!("apiVersion: v1\nkind: Service\nmetadata:\n  labels: {{ a: b{label}\n");
 
@@ -343,7 +344,8 @@ fn shared_quorum_set_counts_each_validator_once() {
     }
 }
 
-/// stellar-core refuses a set of only two validators. It accepts the same text for a third node that is not listed.
+/// stellar-core adds the node to its own set, and refuses a set of only two. So the two entries suffice only if neither
+/// is the node itself. `check` suspects an entry if two nodes share the set, and is sure if it has the node's name.
 #[test]
 fn too_small_quorum_set_is_an_error_only_if_it_lists_the_node_by_name() {
     let pair = shared_quorum_group(2);

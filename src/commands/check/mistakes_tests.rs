@@ -177,10 +177,12 @@ fn stellar_core_url_gets_warning_when_it_names_a_horizon_or_rpc_service() {
 fn captive_core_config_may_omit_quorum_set_on_testnet_but_not_mainnet() {
     for (node_type, field) in [("SorobanRpc", "sorobanConfig"), ("Horizon", "horizonConfig")] {
         let mut spec = json!({ field: { "captiveCoreConfig": "ENABLE_SOROBAN_DIAGNOSTIC_EVENTS=true" } });
+        // "spec." matches a warning about any field of the spec.
         assert_no_warning(node_type, &[node("api", node_type, &spec)], "spec.");
 
         spec["network"] = json!("mainnet");
         let errors = errors(&[node("api", node_type, &spec)]);
+        // The config has "neither [QUORUM_SET] nor [[VALIDATORS]]".
         assert!(errors.contains("neither"), "{node_type}: {errors}");
     }
 }

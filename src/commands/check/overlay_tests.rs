@@ -58,9 +58,11 @@ fn seed_secret_in_another_namespace_or_under_another_name_is_an_error() {
 #[test]
 fn secrets_that_are_managed_elsewhere_are_not_missing() {
     let node = validator("a", "stellar");
+    // The input has no Secret at all, or does not say in which namespace the validator will be.
     assert_eq!(errors(std::slice::from_ref(&node)), "");
     assert_eq!(errors(&[validator("a", ""), seed_secret("a-seed")]), "");
 
+    // With `b-seed` alone, `a-seed` would be missing. Each of these objects provides it.
     for provider in [
         json!({ "kind": "Secret", "metadata": { "name": "a-seed" } }),
         json!({ "kind": "SealedSecret", "metadata": { "name": "a-seed" } }),

@@ -180,6 +180,7 @@ fn import_refuses_watcher_whose_new_quorum_set_misses_failure_safety() {
 
 #[test]
 fn steps_list_each_value_that_the_user_must_fill_in() {
+    // The steps list each value as `FILE:LINE: KEY`.
     let without = |key_prefix: &str| core_config("").replace(key_prefix, "#");
     #[rustfmt::skip]
     let cases = [
@@ -498,6 +499,7 @@ fn stellar_k8s_node_keeps_its_network_seed_and_database() {
         ("managed database", json!({ "managedDatabase": {} }), "/validatorConfig/database", database.clone()),
         ("full history", json!({ "historyMode": "Full" }), "/validatorConfig/catchupComplete", json!(true)),
         ("default storage", json!({}), "/storage", json!({ "size": "10Gi" })),
+        // Stellar-K8s uses 60480 ledgers for `historyMode: Recent`.
         ("recent history", json!({}), "/validatorConfig",
             json!({ "seedSecretRef": "seed", "coreConfig": "CATCHUP_RECENT=60480\n" })),
         ("known peers as TOML", config(json!({ "knownPeers": "KNOWN_PEERS=['a']" })), "/validatorConfig/knownPeers",
@@ -515,6 +517,7 @@ fn stellar_k8s_node_keeps_its_network_seed_and_database() {
         assert_eq!(output.spec().pointer(new_field), Some(&expected), "{case}");
         let metadata = &output.object("node.yaml")["metadata"];
         assert_eq!(*metadata, json!({ "name": "old" }), "{case}");
+        // The steps name the fields that were dropped.
         assert_contains(case, &output.steps, "spec.alerting");
         assert_contains(case, &output.steps, "metadata.finalizers");
         assert_contains(case, &output.steps, "docs/migration.md");
@@ -551,6 +554,7 @@ fn import_resolves_clashes_with_names_and_paths_of_the_operator() {
     assert_eq!(output.spec()["volumeMounts"], json!([renamed_mount]));
     assert_eq!(output.validator_field("seedSecretRef"), "core-1-seed-imported");
     output.assert_printed("the mount at \"/tmp\"");
+    // A StellarNode has no such field, so the steps list it among the dropped settings.
     assert_eq!(output.steps.matches("securityContext").count(), 1);
 }
 

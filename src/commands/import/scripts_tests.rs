@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::fixtures::{ImportOutput, Manifests, core_config, helm_release, import, local_archive};
 use super::passwords;
 
-/// The old and the new path of each file.
+/// The old and the new path of each file. `my $data` tests the quoting in the scripts.
 const FILES: [(&str, &str); 6] = [
     ("my $data/node.db", "stellar.db"),
     ("my $data/node.db-wal", "stellar.db-wal"),
@@ -60,7 +60,7 @@ fn interrupt_after(calls: u8, programs: &[&str]) -> String {
     code
 }
 
-/// Runs `rename.sh` after the shell code `prelude`, and returns whether it succeeded.
+/// Runs `rename.sh` with `sync` disabled, after the shell code `prelude`, and returns whether it succeeded.
 fn run_rename(output: &ImportOutput, volume: &TempDir, prelude: &str) -> bool {
     let mut shell = Command::new("sh");
     shell
@@ -175,6 +175,7 @@ fn copy_script_can_be_repeated_until_new_validator_has_started() {
 /// An archive command that contains a password is moved into a shell script in a Secret.
 #[test]
 fn password_script_passes_arguments_without_shell_expansion() {
+    // `printf` ends each argument with `|`. `{0}` and `{1}` become the arguments, and `{{0}}` is a literal `{0}`.
     let script = passwords::script("printf %s| a'$b;{0}?c&d {{0}} {1}");
 
     let output = Command::new("sh")

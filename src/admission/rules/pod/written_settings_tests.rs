@@ -133,6 +133,7 @@ fn invalid_sidecar_is_refused_unless_stored() {
         ("probe without handler", json!({ "livenessProbe": { "periodSeconds": 5 } }), ".livenessProbe"),
         ("probe without port", json!({ "readinessProbe": { "httpGet": { "path": "/" } } }), "httpGet.port"),
         ("liveness with two successes", json!({ "livenessProbe": two_successes }), ".successThreshold"),
+        // `sidecar` sets `allowPrivilegeEscalation: false`.
         ("privileged without escalation", json!({ "securityContext": { "privileged": true } }), ".privileged"),
     ];
     for (case, settings, path_end) in cases {
@@ -193,6 +194,7 @@ fn other_invalid_pod_settings_are_refused_unless_stored() {
 
 #[test]
 fn update_is_refused_when_invalid_value_changes_to_another() {
+    // Both amounts are invalid, because `MB` is not a Kubernetes unit.
     let with_memory = |amount: &str| {
         let sidecars = sidecar(&json!({ "resources": { "requests": { "memory": amount } } }));
         with_value(validator("a"), "/spec/sidecars", &sidecars)
