@@ -153,6 +153,7 @@ async fn install_yaml_manages_other_namespaces_and_pauses_each_separately() {
         let paused = conditions
             .iter()
             .filter(|(reason, message)| reason == "RestartPending" && message.contains(labels::PAUSE_RESTARTS));
+        // All three are listed, but the two older ones may not restart to load the third.
         (paused.count() == 2 && namespaces.peer_count(north) == 3).then_some(())
     })
     .await;

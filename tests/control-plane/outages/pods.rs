@@ -50,6 +50,7 @@ async fn losing_a_machine_restarts_only_its_own_pods() {
         .kubectl(&["get", "node", &machine, "-o", "json"])
         .expect_success("read the machine");
     for name in FOUR {
+        // Each validator on that machine will get one more pod.
         let is_on_machine = env.get(&format!("pod/{name}-0")).expect(name)["spec"]["nodeName"] == *machine;
         *pod_counts.get_mut(name).expect(name) += usize::from(is_on_machine);
     }

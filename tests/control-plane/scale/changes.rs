@@ -31,7 +31,8 @@ struct Change {
     listed_at: Option<Instant>,
 }
 
-/// For each change, the time from the pod's new address to the updated list. Sorted.
+/// For each change, the time from the pod's new address to the updated list. Sorted. It includes the operator's
+/// `--settle`, the time for which it collects changes before it writes the list.
 #[derive(Debug)]
 pub(crate) struct Latencies(Vec<Duration>);
 

@@ -109,6 +109,7 @@ async fn measure_standby(env: &TestEnv, options: &Options) -> u32 {
 async fn reports_figures_and_idle_operator_makes_no_list_or_write_calls() {
     let (groups, group_size) = parse_size(&std::env::var("SCALE_VALIDATORS").unwrap_or("10".to_owned()));
     let count = groups * group_size;
+    // Otherwise each validator that joins would restart all others.
     let options = Options::as_shipped().with("--restart", "never");
     let env = TestEnv::without_operator("scale").await;
     let operator = env.ready_replica(&options).await;
@@ -161,11 +162,11 @@ async fn reports_figures_and_idle_operator_makes_no_list_or_write_calls() {
 
     // Measure how the lists follow replaced pods.
     let calls_before = audit.calls();
-    let usage_before = Usage::measure(&operator);
+    let after_idle = Usage::measure(&operator);
     let change_count = env_number("SCALE_CHANGES", 100);
     let latencies = Latencies::measure(&env, count, change_count).await;
     let end = Usage::measure(&operator);
-    let cpu = end.cpu_seconds - usage_before.cpu_seconds;
+    let cpu = end.cpu_seconds - after_idle.cpu_seconds;
     println!("| a pod's new address to the ConfigMap, {latencies} |");
     println!("| API calls for these | {} |", audit.calls().since(&calls_before));
     println!("| CPU for these | {cpu:.2} s |");
@@ -184,7 +185,7 @@ async fn reports_figures_and_idle_operator_makes_no_list_or_write_calls() {
         p99_ms: latencies.percentile(99),
         idle_calls: idle_calls.total(),
         idle_cpu_seconds: idle_cpu,
-        idle_memory_mib: usage_before.resident_mib,
+        idle_memory_mib: after_idle.resident_mib,
         peak_memory_mib: end.peak_mib,
         cpu_seconds_per_1000_changes: cpu * 1000.0 / change_count as f64,
         seconds_until_listed: until_listed,

@@ -1,4 +1,6 @@
 //! The API server trusts the served certificate from the first call on, through every rotation and after every edit.
+//!
+//! A *leaf* is the served certificate, as opposed to its CA. A *follower* is a replica that does not lead.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

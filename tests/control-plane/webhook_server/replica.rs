@@ -31,6 +31,12 @@ pub(crate) struct Replica {
     task: JoinHandle<()>,
 }
 
+#[derive(Clone, Copy)]
+enum Role {
+    Leader,
+    Follower,
+}
+
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
@@ -43,17 +49,17 @@ static LOG: OnceLock<Log> = OnceLock::new();
 impl Replica {
     /// Starts a leader: it serves the webhook, and maintains the certificate and `caBundle`.
     pub(crate) async fn start(cluster: &Cluster, address: SocketAddr, flags: &[&str]) -> Self {
-        Self::start_with(cluster, address, &cluster.name, flags, true).await
+        Self::start_with(cluster, address, &cluster.name, flags, Role::Leader).await
     }
 
-    /// Starts a follower: it serves the certificate that the leader maintains.
+    /// Starts a replica that does not lead: it only serves the certificate that the leader maintains.
     pub(crate) async fn start_follower(cluster: &Cluster, address: SocketAddr) -> Self {
-        Self::start_with(cluster, address, &cluster.name, &[], false).await
+        Self::start_with(cluster, address, &cluster.name, &[], Role::Follower).await
     }
 
     /// Starts a leader that maintains the certificate, but not the test's webhook configurations.
     pub(crate) async fn start_leader_with_other_configuration(cluster: &Cluster) -> Self {
-        Self::start_with(cluster, free_address(), "elsewhere", &[], true).await
+        Self::start_with(cluster, free_address(), "elsewhere", &[], Role::Leader).await
     }
 
     async fn start_with(
@@ -61,7 +67,7 @@ impl Replica {
         address: SocketAddr,
         configuration: &str,
         flags: &[&str],
-        is_leader: bool,
+        role: Role,
     ) -> Self {
         LOG.get_or_init(|| telemetry::start(LogFormat::Pretty));
 
@@ -81,6 +87,7 @@ impl Replica {
             .await
             .unwrap();
 
+        let is_leader = matches!(role, Role::Leader);
         let keeper = webhook.keeper();
         let task = tokio::spawn(async move {
             let serving = webhook.serve(Arc::new(Labeller), std::future::pending());

@@ -37,7 +37,7 @@ fn encode(seed: &[u8; 32]) -> anyhow::Result<(String, String)> {
 mod tests {
     use super::encode;
 
-    /// SEP-0023's and RFC 8032's first test vector.
+    /// The first Ed25519 test vector of RFC 8032, whose public key begins with d75a9801.
     #[test]
     fn encode_derives_the_public_key_of_the_test_vector() {
         let seed = [

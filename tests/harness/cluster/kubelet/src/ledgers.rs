@@ -9,25 +9,27 @@ use std::path::Path;
 use serde_json::json;
 
 const LEDGER_FILE: &str = "volumes/data/ledger";
+/// `await-ledger` records the start permit here, with `unfinished` while stellar-core has tasks left.
 const MARKER_FILE: &str = "volumes/data/.ledger-compared";
 
-/// The ledger on the volume of the pod with this directory.
+/// The ledger on the volume of the pod with this directory. An empty volume is at ledger 1, the genesis ledger.
 fn read(pod: &Path) -> u64 {
     let text = std::fs::read_to_string(pod.join(LEDGER_FILE)).unwrap_or_default();
     text.trim().parse().unwrap_or(1)
 }
 
-/// Writes the files that the container `new-db` would leave: the volume's ledger, and the last checkpoint of an
-/// external archive.
+/// Writes the files in which the init container `new-db`, which cannot run here, tells later containers the volume's
+/// ledger and the last checkpoint of an external archive. See src/pod/start/handover.rs.
 pub(crate) fn write_handover(pod: &Path, checkpoint: Option<&String>) -> io::Result<()> {
     let number = read(pod);
     let tmp = pod.join("volumes/tmp");
     let mut handover = json!({ "ledger": format!("{number}:{number:016x}") });
-    // The scripts of formats 3 to 5 leave a file for each.
+    // Older pods (formats 3 to 5) read `offline-info.json` and `archive-checkpoints` instead of `handover.json`.
     let info = json!({ "info": { "ledger": { "num": number, "hash": format!("{number:016x}").repeat(4) } } });
     std::fs::write(tmp.join("offline-info.json"), info.to_string())?;
     if let Some(checkpoint) = checkpoint {
         std::fs::write(tmp.join("archive-checkpoints"), checkpoint)?;
+        // `commands` is the name of the archive.
         handover["checkpoints"] = json!({ "commands": checkpoint.parse::<u32>().ok() });
     }
     std::fs::create_dir_all(tmp.join(".stellar-operator"))?;
@@ -70,7 +72,7 @@ pub(crate) struct QuorumSet {
 }
 
 impl QuorumSet {
-    /// An alias stays as it is, and so counts as a validator that runs elsewhere.
+    /// An alias such as `$name` is not resolved, so it is never absent. The default threshold is stellar-core's.
     pub(crate) fn from_toml(table: &toml::Table) -> Self {
         let percent = table.get("THRESHOLD_PERCENT").and_then(toml::Value::as_integer);
         let members = table.get("VALIDATORS").and_then(toml::Value::as_array);

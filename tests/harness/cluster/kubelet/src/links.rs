@@ -4,11 +4,12 @@
 //! peer database had at its start. With `stellar.org/dials-peers`, it also dials every member of its list while it
 //! runs. It is connected to each validator that it dials or that dials it, as long as both pods live.
 //!
-//! A validator starts to vote once it reaches, over serving pods, most pods of its group that have rendered their
-//! config, itself included, and these contain a quorum of its set. It stops some time after that quorum is gone.
+//! Serving pods that reach each other, directly or through others, form a *partition*. A validator starts to vote once
+//! its partition has more than half of the pods of its group that have rendered their config, and satisfies its quorum
+//! set. It stops some time after that quorum is gone.
 //!
-//! A key that it has never reached, and that no StellarNode of its group has, votes outside of the cluster: a test may
-//! create fewer validators than a set names.
+//! A test may create fewer validators than a quorum set names. So a key is assumed to vote outside the cluster, unless
+//! the validator has reached it before, or it belongs to a StellarNode of the group (a *neighbour*).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -23,18 +24,18 @@ use serde_json::json;
 use crate::ledgers::{self, QuorumSet};
 use crate::{keypair, neighbours, now, status};
 
-/// The condition of a pod that the stage `pod-voting` waits for.
+/// kwok makes a pod Ready once it has this condition (`pod-voting` in tests/harness/cluster/stages/pod.yaml).
 const CONNECTED_CONDITION: &str = "test.stellar.org/Connected";
 /// The init container that renders a validator's config.
 pub(crate) const RENDER_CONFIG: &str = "render-config";
 
-/// The init container that may change that config.
+/// The init container that waits for the start permit, and may change that config. Only private networks have it.
 pub(crate) const AWAIT_LEDGER: &str = "await-ledger";
 
 /// How long a pod stays Ready without a quorum. A real one does for up to 45 s.
 const READY_WITHOUT_QUORUM: Duration = Duration::from_secs(15);
 
-/// Quorums and ledgers cost the square of a network's size, so larger networks have none.
+/// Larger networks get no simulated quorums or ledgers, whose cost grows with the square of the size.
 pub(crate) const MAX_NETWORK_SIZE: usize = 32;
 /// The label of validators' pods with the list that they mount.
 const PEER_LIST_LABEL: &str = "stellar.org/peers";
@@ -54,6 +55,7 @@ struct Group {
     passphrase: String,
 }
 
+/// The pod of a validator.
 #[derive(Debug)]
 struct Node {
     key: PodKey,
@@ -65,16 +67,16 @@ struct Node {
     serves: bool,
     /// The uids of the pods that it is connected to.
     connections: Vec<Arc<str>>,
-    /// Pods with the same number reach each other.
+    /// The number of its partition; 0 while it does not serve.
     partition: usize,
     directory: PathBuf,
     public_key: Option<String>,
-    /// Its `[QUORUM_SET]`, if its pod compares ledgers.
+    /// Its `[QUORUM_SET]`. `None` without [`AWAIT_LEDGER`]: such a pod needs no quorum to vote.
     quorum_set: Option<QuorumSet>,
     /// The public keys of the StellarNodes of its group, when it started.
     neighbours: HashSet<String>,
     /// Since when it has been Ready without a quorum.
-    alone_since: Option<Instant>,
+    no_quorum_since: Option<Instant>,
 }
 
 impl Node {
@@ -120,7 +122,7 @@ impl Links {
         state.publish(client);
     }
 
-    /// Takes Ready back from pods without a quorum, until the process ends.
+    /// Makes pods not Ready after [`READY_WITHOUT_QUORUM`]. Runs until the process ends.
     pub(crate) async fn expire(self, client: Client) {
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -141,20 +143,23 @@ impl Links {
 }
 
 impl State {
+    /// Updates the conditions of the pods that start or stop voting.
     fn publish(&mut self, client: &Client) {
-        let begin = self.newly_connected().into_iter().map(|pod| (pod, true));
-        for ((uid, key), votes) in begin.chain(self.expired().into_iter().map(|pod| (pod, false))) {
+        let starting = self.newly_connected().into_iter().map(|pod| (pod, true));
+        let stopping = self.expired().into_iter().map(|pod| (pod, false));
+        for ((uid, key), votes) in starting.chain(stopping) {
             let (namespace, name) = &*key;
             let api = Api::namespaced(client.clone(), namespace);
             tokio::spawn(publish(api, name.clone(), uid, votes));
         }
     }
 
+    /// Removes the pods that have lacked a quorum for too long from `connected`, and returns them.
     fn expired(&mut self) -> Vec<(Arc<str>, PodKey)> {
         let is_expired = |since: &mut Instant| since.elapsed() > READY_WITHOUT_QUORUM;
         let mut expired = Vec::new();
         for (uid, node) in &mut self.nodes {
-            if node.alone_since.take_if(is_expired).is_some() && self.connected.remove(uid) {
+            if node.no_quorum_since.take_if(is_expired).is_some() && self.connected.remove(uid) {
                 expired.push((Arc::clone(uid), Arc::clone(&node.key)));
             }
         }
@@ -217,6 +222,7 @@ impl State {
         without
     }
 
+    /// Adds a new pod, and connects or disconnects a pod that starts or stops serving.
     fn record(&mut self, pod: &Pod, directory: &Path) {
         let (Some(uid), Some(status)) = (pod.uid(), pod.status.as_ref()) else {
             return;
@@ -281,7 +287,7 @@ impl State {
                 .and_then(|seed| keypair::public_key(seed.as_str()?)),
             quorum_set: status::find(pod, AWAIT_LEDGER).and_then(|_| quorum_set(&config)),
             neighbours: neighbours::read(directory),
-            alone_since: None,
+            no_quorum_since: None,
             key,
         })
     }
@@ -325,15 +331,16 @@ impl State {
         };
         node.serves = false;
         node.partition = 0;
-        let mut left = std::mem::take(&mut node.connections);
-        for other in &left {
+        let mut former_peers = std::mem::take(&mut node.connections);
+        for other in &former_peers {
             if let Some(other) = self.nodes.get_mut(other) {
                 other.connections.retain(|peer| **peer != *uid);
             }
         }
 
+        // Each set of pods that still reach each other gets a new partition number.
         let mut visited = BTreeSet::new();
-        while let Some(first) = left.pop() {
+        while let Some(first) = former_peers.pop() {
             if visited.contains(&first) {
                 continue;
             }
@@ -349,26 +356,27 @@ impl State {
         self.has_changed = true;
     }
 
-    /// The pods that reach most of their group for the first time.
+    /// Adds the pods that may now vote to `connected`, and returns them. Also updates each `no_quorum_since`.
     fn newly_connected(&mut self) -> Vec<(Arc<str>, PodKey)> {
         if !std::mem::take(&mut self.has_changed) {
             return Vec::new();
         }
         let without_quorum = self.without_quorum();
         for (uid, node) in &mut self.nodes {
-            let is_alone = without_quorum.contains(uid) && self.connected.contains(uid);
-            node.alone_since = is_alone.then(|| node.alone_since.unwrap_or_else(Instant::now));
+            let has_lost_quorum = without_quorum.contains(uid) && self.connected.contains(uid);
+            node.no_quorum_since = has_lost_quorum.then(|| node.no_quorum_since.unwrap_or_else(Instant::now));
         }
 
-        let mut all = HashMap::new();
-        let mut reached = HashMap::new();
+        let mut in_group = HashMap::new();
+        let mut in_partition = HashMap::new();
         for node in self.nodes.values() {
-            *all.entry(&node.group).or_insert(0) += 1;
-            *reached.entry((&node.group, node.partition)).or_insert(0) += i32::from(node.serves);
+            *in_group.entry(&node.group).or_insert(0) += 1;
+            *in_partition.entry((&node.group, node.partition)).or_insert(0) += i32::from(node.serves);
         }
-        let is_connected = |node: &Node| node.serves && 2 * reached[&(&node.group, node.partition)] > all[&node.group];
+        let reaches_majority =
+            |node: &Node| node.serves && 2 * in_partition[&(&node.group, node.partition)] > in_group[&node.group];
         let new = self.nodes.iter().filter(|(uid, node)| {
-            !self.connected.contains(*uid) && !without_quorum.contains(*uid) && is_connected(node)
+            !self.connected.contains(*uid) && !without_quorum.contains(*uid) && reaches_majority(node)
         });
         let new: Vec<(Arc<str>, PodKey)> = new
             .map(|(uid, node)| (Arc::clone(uid), Arc::clone(&node.key)))
@@ -391,7 +399,7 @@ fn quorum_set(config: &toml::Table) -> Option<QuorumSet> {
     Some(QuorumSet::from_toml(config.get("QUORUM_SET")?.as_table()?))
 }
 
-/// Writes the condition, and takes Ready back with it; retries until that works or the pod is replaced or deleted.
+/// Sets [`CONNECTED_CONDITION`] to `votes`; `false` also makes the pod not Ready. Retries while the pod exists.
 async fn publish(api: Api<Pod>, name: String, uid: Arc<str>, votes: bool) {
     let (kinds, status): (&[&str], _) = match votes {
         true => (&[CONNECTED_CONDITION], "True"),
@@ -432,7 +440,7 @@ mod tests {
             public_key: Some(name.to_owned()),
             quorum_set: None,
             neighbours: HashSet::new(),
-            alone_since: None,
+            no_quorum_since: None,
         }
     }
 

@@ -1,4 +1,5 @@
-//! Runs the init containers of pods that are bound and have an address.
+//! Watches all pods, and runs the init containers of those that are bound and have an address. A container that needs
+//! stellar-core succeeds without running. docs/architecture.md describes each under "The start of a validator".
 //!
 //! A *served* pod is an operator pod whose main container also runs as a process: see `served`.
 
@@ -41,6 +42,7 @@ pub(crate) async fn watch(client: Client, arguments: Arguments, history: History
     let mut addresses = Addresses::default();
     let mut terminated = Terminated::default();
     let mut sidecars = Sidecars::default();
+    // The uids in the watch's latest full list. Any other pod was deleted while the watch was down.
     let mut listed = Vec::new();
     while let Some(event) = events.next().await {
         match event {
@@ -82,12 +84,13 @@ pub(crate) async fn watch(client: Client, arguments: Arguments, history: History
     }
 }
 
-/// Whether a pod has a process that ends with it.
+/// Whether the pod is served and its task still runs. That task removes the pod when it is deleted.
 fn has_process(running: &HashMap<String, JoinHandle<()>>, pod: &Pod) -> bool {
     let task = pod.uid().and_then(|uid| running.get(&uid));
     may_run_main_container(pod) && task.is_some_and(|task| !task.is_finished())
 }
 
+/// Starts the task that runs a pod's containers, once for each pod, or aborts it if the pod is terminating.
 fn start(
     client: &Client,
     arguments: &Arguments,
@@ -191,6 +194,7 @@ async fn run_init_containers(client: Client, arguments: Arguments, history: Hist
     }
 }
 
+/// Creates ROOT/NAMESPACE/POD/UID, and makes ROOT/NAMESPACE/POD/current a link to it.
 fn prepare_directory(directory: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(directory)?;
     let (Some(parent), Some(uid)) = (directory.parent(), directory.file_name()) else {
@@ -218,11 +222,11 @@ async fn run_until_success(
     let mut back_off = MIN_BACK_OFF;
     let mut failed_mounts = 0;
     loop {
-        let late = pod
+        let read_delay = pod
             .annotations()
             .get(READ_LATE)
             .and_then(|text| crate::parse_seconds(text).ok());
-        let sources = Sources::read(client, &pod, history, late.unwrap_or(arguments.read_late));
+        let sources = Sources::read(client, &pod, history, read_delay.unwrap_or(arguments.read_late));
         let sources = match status::with_timeout(sources).await {
             Ok(sources) => sources,
             Err(error) => {
@@ -244,7 +248,7 @@ async fn run_until_success(
             }
         };
 
-        // The operator reads the running state of no other container.
+        // Only for this init container does the operator check whether it is running.
         if name == "await-quorum-set" {
             let running = serde_json::json!({ "running": { "startedAt": now() } });
             pod = status::publish(api, &pod, name, &running, restarts).await?;

@@ -1,5 +1,5 @@
-//! Runs the real `health` sidecar, beside a simulated stellar-core, in user-managed pods and with `RUNS_SIDECAR`.
-//! Other pods get a stub, which answers only the operator's check of a restarted validator's ledger.
+//! Runs the real `health` sidecar, beside a simulated stellar-core, in user-managed pods and in pods annotated with
+//! [`RUNS_SIDECAR`]. Other pods get a stub, which answers only the operator's check of a restarted validator's ledger.
 //!
 //! Both listen at the pod's IP, which is a loopback address (`tests/harness/cluster/stages`).
 
@@ -99,6 +99,7 @@ async fn serve_rising_ledger(address: &str) -> std::io::Result<()> {
     .await
 }
 
+/// Runs the stub or the real sidecar until the sender of `changes` is dropped.
 async fn run_sidecar(
     client: &Client,
     arguments: &Arguments,
@@ -116,6 +117,7 @@ async fn run_sidecar(
         .and_then(|status| status.pod_ip.as_ref())
         .context("the pod has no address")?;
 
+    // The stub serves until the pod stops, or until an annotation asks for the real sidecar.
     if !runs_real_sidecar(&pod) {
         tokio::select! {
             served = serve_rising_ledger(address) => return Ok(served?),

@@ -65,7 +65,7 @@ fn secret_data(secret: Secret) -> Data {
     )
 }
 
-/// All ConfigMaps and Secrets of one pod. A missing name does not exist.
+/// The ConfigMaps and Secrets that one pod refers to, without those that do not exist.
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
     config_maps: BTreeMap<String, Data>,
@@ -189,7 +189,8 @@ fn references(pod: &Pod) -> (BTreeSet<String>, BTreeSet<String>) {
     (config_maps, secrets)
 }
 
-/// The content of a ConfigMap from a time on; `None` if it did not exist. The first entry has no start time.
+/// Since when a ConfigMap had which content, oldest first. The time is `None` if the version predates the watch, and
+/// the content is `None` after a deletion.
 type Versions = Vec<(Option<Instant>, Option<Data>)>;
 
 /// The versions of each ConfigMap of the cluster.
@@ -197,6 +198,7 @@ type Versions = Vec<(Option<Instant>, Option<Data>)>;
 pub(crate) struct History(Arc<Mutex<BTreeMap<(String, String), Versions>>>);
 
 impl History {
+    /// Adds a version. Of those older than [`RETENTION`], the newest is kept, because it may still apply.
     fn record(&self, key: (String, String), since: Option<Instant>, data: Option<Data>) {
         let mut maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let versions = maps.entry(key).or_default();
@@ -226,14 +228,18 @@ impl History {
 /// Records the history until the process ends.
 pub(crate) async fn watch(client: Client, history: History) {
     let mut events = pin!(watcher(Api::<ConfigMap>::all(client), watcher::Config::default()).default_backoff());
-    let mut first = true;
+    let mut is_first_list = true;
     while let Some(event) = events.next().await {
         let key = |map: &ConfigMap| (map.namespace().unwrap_or_default(), map.name_any());
         match event {
             Ok(watcher::Event::InitApply(map)) => {
-                history.record(key(&map), (!first).then(Instant::now), Some(config_map_data(map)));
+                history.record(
+                    key(&map),
+                    (!is_first_list).then(Instant::now),
+                    Some(config_map_data(map)),
+                );
             }
-            Ok(watcher::Event::InitDone) => first = false,
+            Ok(watcher::Event::InitDone) => is_first_list = false,
             Ok(watcher::Event::Apply(map)) => {
                 history.record(key(&map), Some(Instant::now()), Some(config_map_data(map)));
             }

@@ -1,7 +1,7 @@
 //! Answers the few HTTP commands of stellar-core that a `health` container sends.
 //!
 //! The cores of one passphrase share a ledger, which rises each second, and see each other while they run. They connect
-//! to nobody and need no quorum. One that knows no peer stays at the genesis ledger.
+//! to nobody, and the ledger rises even without a quorum. One that knows no peer stays at the genesis ledger.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -26,10 +26,11 @@ struct Network {
     started: Instant,
     /// One public key for each core that runs.
     running: Vec<Option<String>>,
-    /// The first vote for a value applies it.
+    /// The upgraded values, by their names in `/info`. One core's vote changes a value for the whole network.
     upgraded: BTreeMap<&'static str, u64>,
 }
 
+/// One simulated stellar-core. It is in its network's `running` until it is dropped.
 pub(crate) struct Core {
     config: Value,
     key: Option<String>,
@@ -85,7 +86,7 @@ impl Core {
         work(lock(&self.networks.0).entry(passphrase).or_insert_with(new))
     }
 
-    /// A core that has forked gives each ledger another hash.
+    /// The response body for `/COMMAND?QUERY`. With `has_forked`, each ledger's hash differs from the network's.
     pub(crate) fn respond(&self, command: &str, query: &BTreeMap<String, String>, has_forked: bool) -> String {
         let parameter = |name: &str| query.get(name).map_or("", String::as_str);
         let response = match command {
@@ -116,6 +117,7 @@ impl Core {
         entries.filter(|entry| entry["HOME_DOMAIN"] == self.config["NODE_HOME_DOMAIN"])
     }
 
+    /// The peers that it would connect to: from `connect` commands, `KNOWN_PEERS` and its organisation.
     fn peer_count(&self) -> usize {
         if self.config["PREFERRED_PEERS_ONLY"] == true && self.config["PREFERRED_PEERS"].is_null() {
             return 0;
@@ -139,6 +141,7 @@ impl Core {
         }
     }
 
+    /// The response to `/quorum`. Every running core agrees. In a quorum set, `t` is the threshold and `v` the members.
     fn quorum(&self) -> Value {
         let keys = self
             .organisation_members()
@@ -152,8 +155,8 @@ impl Core {
         json!({ "node": self.key, "qset": qset })
     }
 
-    /// This core's flat quorum set, if these keys satisfy it. Otherwise a real stellar-core closes no ledger, and so is
-    /// no quorum observer.
+    /// This core's `[QUORUM_SET]` without inner sets, if these keys satisfy it. Otherwise `None`, because a real
+    /// stellar-core would close no ledger, and so could not be a quorum observer.
     fn satisfied_set(&self, agree: &[String]) -> Option<Value> {
         let set = &self.config["QUORUM_SET"];
         let keys = set["VALIDATORS"].as_array()?;
@@ -175,6 +178,7 @@ impl Core {
         let validated = (self.config["NODE_IS_VALIDATOR"] == true).then_some(true);
         let qset = (number > 1).then(|| json!({ "phase": "EXTERNALIZE", "validated": validated }));
         json!({ "info": {
+            // `startedOn` is constant, so the sidecar never sees a restart.
             "state": "Synced!", "startedOn": "once", "network": self.config["NETWORK_PASSPHRASE"],
             "protocol_version": 27,
             "ledger": ledger, "peers": { "authenticated_count": self.peer_count() }, "quorum": { "qset": qset },

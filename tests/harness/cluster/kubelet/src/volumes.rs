@@ -60,8 +60,8 @@ fn link(target: &Path, volumes_of_pod: &Path, volume: &str) -> io::Result<()> {
     }
 }
 
-/// Writes the files of the pod's downward API volumes that changed. A kubelet replaces them all at once; here the first
-/// one goes last.
+/// Writes the files of the pod's downward API volumes that changed. A kubelet replaces them all at once. Here they
+/// are written in reverse, so that the first file, the start permit, appears after the files that go with it.
 pub(crate) fn refresh_fields(pod: &Pod, directory: &Path) -> io::Result<()> {
     for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
         let items = volume
@@ -146,6 +146,7 @@ fn files(volume: &Volume, sources: &Sources) -> Result<Option<Vec<File>>, String
     Ok(Some(files))
 }
 
+/// A file for each key that `items` names, or for every key without `items`.
 fn select(
     data: Option<&Data>,
     items: Option<&[KeyToPath]>,

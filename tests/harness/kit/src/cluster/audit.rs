@@ -40,6 +40,7 @@ impl Audit {
             let Ok(event) = serde_json::from_str::<Value>(line) else {
                 continue;
             };
+            // A watch is logged when it starts and again when it ends.
             if event["user"]["username"] != self.user || event["stage"] == "ResponseStarted" {
                 continue;
             }

@@ -32,8 +32,8 @@ impl Output {
     }
 }
 
-/// Runs kubectl with this kubeconfig. If the test kills leaders, a request in flight may fail; it is then sent once
-/// more, as a user would.
+/// Runs kubectl with this kubeconfig. Under `make leaders-killed`, a request may fail because the webhook's replica
+/// dies; it is then sent once more, as a user would.
 pub(crate) fn kubectl(kubeconfig: &Path, arguments: &[&str], stdin: &str) -> Output {
     let mut output = kubectl_once(kubeconfig, arguments, stdin);
 

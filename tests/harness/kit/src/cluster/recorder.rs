@@ -46,6 +46,8 @@ struct Change {
 pub struct History(Vec<Change>);
 
 impl History {
+    /// Adds a pod's state if it changed. `Halted` counts only if the pod was Ready and another validator is down, and
+    /// lasts until the pod is Ready or deleted. Any other lost quorum is recorded as `NotReady`.
     fn record(&mut self, validator: &str, uid: &str, state: State) {
         let last = self
             .0

@@ -18,6 +18,8 @@ use crate::{Cluster, root};
 /// The manifests are rendered once per process. Each test replaces these placeholders with its namespace and port.
 const NAMESPACE_PLACEHOLDER: &str = "namespace-of-a-test";
 const ADDRESS_PLACEHOLDER: &str = "127.0.0.1:0";
+/// For callers of `manifests` that do not use the webhooks' URLs.
+const ANY_PORT: u16 = 0;
 /// The longest timeout that the API server allows. With the shipped 2 s, a busy machine would store objects without
 /// their defaults.
 const MAX_WEBHOOK_TIMEOUT_SECONDS: u8 = 30;
@@ -65,7 +67,7 @@ pub(crate) async fn apply_manifests(cluster: &Cluster, client: &Client, namespac
 
 /// Lets the API server wait longer for the webhooks of an install than the shipped limits allow.
 pub(crate) async fn allow_slow_reviews(cluster: &Cluster, client: &Client, namespace: &str) {
-    for object in manifests(cluster, namespace, 0) {
+    for object in manifests(cluster, namespace, ANY_PORT) {
         let Some(webhooks) = object.data["webhooks"].as_array() else {
             continue;
         };
@@ -132,6 +134,7 @@ fn write_kustomization(directory: &Path) {
         "namespace": NAMESPACE_PLACEHOLDER,
         "resources": [format!("{project}/manifests/overlays/local")],
         "patches": [
+            // The counts are those of the webhooks in manifests/base.
             url_patch("MutatingWebhookConfiguration", "/mutate", 2),
             url_patch("ValidatingWebhookConfiguration", "/validate", 3),
         ],
@@ -177,7 +180,7 @@ fn relative_path_to_root(directory: &Path) -> String {
 
 /// Removes an install without waiting until the namespace is empty.
 pub(crate) async fn remove(cluster: &Cluster, client: &Client, namespace: &str) {
-    let mut objects = manifests(cluster, namespace, 0);
+    let mut objects = manifests(cluster, namespace, ANY_PORT);
     objects.retain(|object| object.metadata.namespace.is_none());
     // First the webhooks: while they exist, no new object is admitted.
     objects.sort_by_key(|object| {

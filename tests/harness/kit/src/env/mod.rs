@@ -62,7 +62,7 @@ impl Install {
 pub enum Running {
     /// One replica.
     Alone(Operator),
-    /// Two replicas, of which the leader is killed repeatedly.
+    /// Two replicas, of which the leader is killed repeatedly (`make leaders-killed`).
     Killed(Pair),
 }
 
@@ -75,7 +75,7 @@ pub struct TestEnv {
     directory: PathBuf,
     webhook_port: u16,
     running: Option<Running>,
-    /// Whether `start` was given `--restart live`.
+    /// Whether `start` was given `--restart live`, with which validators connect to new peers without a restart.
     is_live: bool,
     recorder: Recorder,
 }

@@ -18,7 +18,8 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl TestEnv {
     /// Creates the first `count` validators and waits until they have converged. Their first pods load the complete
-    /// list, which saves a rollout.
+    /// list, which saves a rollout: the Secrets with the seeds are created only after all are listed. With
+    /// `--restart live` there is no rollout to save.
     pub async fn create_converged(&self, validators: &Validators, count: usize) {
         if self.is_live {
             return self.cold_start(validators, count).await;
@@ -41,7 +42,8 @@ impl TestEnv {
         }
         self.wait_until_converged(names).await;
 
-        // The operator treats a member that has never voted differently.
+        // Wait until the operator has removed the `neverVoted` that `record_as_member` wrote: it treats such members
+        // differently.
         for name in names {
             wait_for(
                 &format!("the operator to record that {name} votes"),

@@ -213,7 +213,7 @@ impl Drop for Operator {
 pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let (first, count) = (PORTS.start, PORTS.end - PORTS.start);
-    // Each process starts at its own offset, so that concurrent tests do not choose the same port.
+    // Consecutive processes start 64 ports apart, so that concurrent tests do not choose the same port.
     let offset = u16::try_from(std::process::id() * 64 % u32::from(count)).expect("the remainder fits in u16");
     for _ in 0..count {
         let port = first + (offset + NEXT.fetch_add(1, Ordering::Relaxed)) % count;

@@ -207,7 +207,8 @@ impl Forwarder {
                 let mut interrupt = self.interrupt.subscribe();
                 let should_stall = interrupt.clone();
                 let interrupted = async move { interrupt.changed().await.unwrap_or_default() };
-                // Follows the body, and never ends if the response is to stall.
+                // An interrupt ends the body. The tail after it has no data: it closes the response at once, or, after
+                // `stall_watches`, keeps it open forever.
                 let tail = stream::once(async move {
                     if should_stall.has_changed().unwrap_or_default() && *should_stall.borrow() {
                         std::future::pending::<()>().await;
