@@ -3,6 +3,9 @@
 //!
 //! The file `marker` records the volume name for which a permit was last accepted. Under any other name, the volume is
 //! *unverified*. The container then exits once with a report, and waits for a permit when it runs again.
+//!
+//! By default, `Pod` has an older release's template: a single step, and plain files in place of the JSON *handover*
+//! that passes tasks to the main container.
 
 use futures::FutureExt as _;
 use serde_json::json;
@@ -14,6 +17,8 @@ use crate::core_config::Seed;
 use crate::pod::backup::tests::fixtures::main_backup;
 use crate::pod::start::handover::Task;
 use crate::pod_messages::start::{Role, Source, VolumeReport};
+
+const PVC_UID: &str = "claim";
 
 /// The container, with its files in a temporary directory. The pod's UID is `pod`, and its volume name is `first`.
 struct Pod {
@@ -69,7 +74,7 @@ impl Pod {
         let permit = StartPermit {
             pod: pod_uid.to_owned(),
             ledger,
-            claim: Some("claim".to_owned()),
+            claim: Some(PVC_UID.to_owned()),
             role,
             request: None,
             reached: None,
@@ -120,8 +125,9 @@ async fn volume_needs_a_permit_once_and_again_when_its_name_changes() {
     pod.command.pod_uid = "after a power cut".to_owned();
     assert_eq!(pod.expect_start(), Started::default());
 
+    // The report names the PVC for which the last permit was granted.
     pod.command.volume = "a restored claim".to_owned();
-    assert_eq!(pod.expect_report().claim.as_deref(), Some("claim"));
+    assert_eq!(pod.expect_report().claim.as_deref(), Some(PVC_UID));
 }
 
 #[tokio::test]
@@ -178,6 +184,7 @@ async fn follower_trusts_only_its_source_until_it_has_caught_up() {
     assert_eq!(pod.expect_start().follows.as_deref(), Some("GNEWEST"));
     let config = pod.read("stellar-core.cfg").unwrap();
     assert!(config.contains("VALIDATORS=[\"GNEWEST\"]"), "{config}");
+    // 127 is the last checkpoint before the source's ledger.
     assert_eq!(pod.read(script_files::CATCHUP_TARGET).as_deref(), Some("127/0\n"));
 
     // The next pod needs a permit at the source's ledger, but not beyond it.
@@ -258,6 +265,7 @@ async fn restore_task_is_passed_on_in_both_old_and_new_pod_templates() {
     let mut pod = Pod::new();
     pod.command.step = Some(Step::Wait);
     pod.grant_permit("pod", pod.set_ledger(1), Role::Restore(ledger));
+    // An older release's script reports that the external archive named `far away` ends at checkpoint 127.
     fs::create_dir(pod.dir.path().join("archive-excerpt")).unwrap();
     fs::write(pod.dir.path().join("archive-excerpt/end"), "127 far away").unwrap();
 
@@ -357,7 +365,8 @@ async fn max_slots_stays_high_after_the_user_has_raised_it() {
     }
 }
 
-/// Does what pods of the releases 698e049 to adc9470 do: if the marker's keys change, they save the fields they know.
+/// Does what pods of the releases 698e049 to adc9470 do: they remove repeats of the current key from the marker, and
+/// then save only the fields they know. The marker repeats that key on purpose, so that they drop the lowered value.
 fn start_older_release(pod: &Pod) {
     let marker: serde_json::Value = serde_json::from_str(&pod.read("marker").unwrap()).unwrap();
     let stored_keys = marker["keys"].as_array().unwrap();
@@ -394,11 +403,15 @@ async fn previous_key_is_reported_only_once_after_a_seed_change() {
     pod.write_config(2);
     let started = pod.expect_start();
     assert!(started.has_new_seed);
+    // The marker stores the previous key twice: see `start_older_release`.
     assert_eq!(started.earlier_keys.len(), 1);
 }
 
 /// Models stellar-core's saved votes. Returns `true` if a source that halted at ledger `newest` restores its votes for
 /// the last `gap` ledgers and for the ledger in progress.
+///
+/// `written_with` and `read_with` are its `MAX_SLOTS_TO_REMEMBER` before and after the halt. Votes are saved in a ring
+/// of `written_with + 1` records, of which only those up to `read_with` are read.
 fn restores_votes(written_with: u32, read_with: u32, newest: u32, gap: u32) -> bool {
     let records: std::collections::BTreeMap<u32, u32> = (2..=newest + 1)
         .map(|ledger| (ledger % (written_with + 1), ledger))
@@ -418,12 +431,14 @@ async fn source_remembers_votes_for_a_follower_up_to_90_ledgers_behind() {
 
     let mut on_new_volume = Pod::new();
     let new_value = on_new_volume.remembered_ledgers(120, 1, Role::Start);
+    // The second source has the volume of an older release.
     for (mut source, written_with) in [(on_new_volume, new_value), (Pod::new(), 120)] {
         source.command.volume = "unverified".to_owned();
         let read_with = source.remembered_ledgers(120, 200, Role::Start);
         assert_eq!([80, 90].map(|gap| count_stalls(written_with, read_with, gap)), [0, 0]);
     }
 
+    // Two rejected designs would stall a follower after most or all of the 121 halts.
     assert_eq!(
         count_stalls(120, 92, 80),
         108,

@@ -1,6 +1,8 @@
 //! Tests when `VotingJudge` counts a validator as voting, for scripted polls of `/info` and for simulated networks.
 //!
 //! A validator votes if it is in sync, has a peer, and was seen to close a ledger in real time in the last 33 s.
+//! *In real time* means at the network's pace, not at that of a replay. The ledger before it must have closed in sync
+//! too, which the first poll assumes if its ledger is at most 5 s old. Until then, the reason starts with "no ledger".
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -53,6 +55,7 @@ fn judge_poll(judge: &mut VotingJudge, now: Duration, poll: &Poll) -> Result<u64
             judge.answer(now, &patched(&body, &json!({ "ledger": { "closeTime": closed } })))
         }
         Applying(ledger, decided) => {
+            // `/info` describes the round before the last decided ledger.
             let quorum = json!({ "quorum": { "qset": { "ledger": decided - 1 } } });
             judge.answer(now, &patched(&info_body("Synced!", *ledger, 0, 3), &quorum))
         }
@@ -308,7 +311,8 @@ fn voting_stops_at_once_when_core_exits_or_sends_invalid_info() {
     );
 }
 
-/// A response of `/scp` with one queued message for each letter of `senders`.
+/// A response of `/scp` with one queued message about ledger `slot` for each letter of `senders`. Only the phase
+/// `EXTERNALIZE` means that the sender has decided that ledger.
 fn scp(slot: u64, phase: &str, senders: &str) -> String {
     let envelope = |sender| format!("{{ENV@{sender} |  i: {slot} | {phase} | D: 1a2b3c }}");
     let pending: Vec<String> = senders.chars().map(envelope).collect();
@@ -322,6 +326,7 @@ fn voting_stops_when_scp_queue_is_more_than_four_ledgers_ahead() {
     let fetching = decided(107).replace("pending", "fetching");
     let behind = Err("its network is at ledger 107");
 
+    // The validator is at ledger 102. A single sender is believed only if that ledger is at least 20 s old.
     for (case, ledger_age, queue, expected) in [
         ("four behind", 25, decided(106), Ok(102)),
         ("the fifth is not decided", 25, scp(107, "NOMINATE", "abc"), Ok(102)),
@@ -370,6 +375,7 @@ fn scp_queue_of_a_healthy_validator_is_polled_every_15_seconds() {
         }
     }
 
+    // The first poll is for the first new ledger, with which voting starts.
     assert_eq!(polled_at, [5, 20, 35, 50]);
 }
 
@@ -485,11 +491,12 @@ fn voting_stays_true_when_one_of_four_validators_is_down() {
         .filter_map(|now| network.at(now))
         .map(|(_, age)| age)
         .max();
-    assert!(oldest >= Some(14), "{oldest:?}");
+    assert!(oldest >= Some(14), "the sample must include old ledgers: {oldest:?}");
 
     for offset in [0, 250, 500, 999] {
         let verdicts = network.verdicts(offset, end, &[]);
         let voting = verdicts.iter().skip_while(|(_, voting)| !voting);
+        // The sample lasts 94 s, and voting must start early enough to cover most of it.
         assert!(voting.clone().count() > 60, "offset {offset}: {verdicts:?}");
         assert!(
             voting.clone().all(|(_, voting)| *voting),
@@ -526,8 +533,9 @@ proptest! {
         let (_, last_close) = network.ledgers[5];
 
         for (now, voting) in network.verdicts(offset, last_close + 40_000, &[]) {
-            prop_assert!(voting || !(third_close + 1000..=last_close).contains(&now), "{now}");
-            prop_assert!(!voting || now < last_close + 34_000, "{now}");
+            // Both bounds allow 1 s for the next poll.
+            prop_assert!(voting || !(third_close + 1000..=last_close).contains(&now), "not voting at {now}");
+            prop_assert!(!voting || now < last_close + 34_000, "still voting at {now}");
         }
     }
 

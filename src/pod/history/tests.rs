@@ -1,4 +1,6 @@
 //! Tests that a slow or stalled client cannot keep other clients from using the archive server.
+//!
+//! At its connection limit, the server closes an existing connection to admit a new one.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -118,5 +120,6 @@ async fn slow_download_does_not_block_other_clients() {
 #[tokio::test]
 async fn client_that_keeps_reading_receives_the_whole_file() {
     let (address, _dir) = start_server(LIMITS).await;
+    // The count includes the response's headers.
     assert!(read_to_end(request(address, "large").await).await > LARGE_FILE_BYTES);
 }

@@ -122,8 +122,9 @@ impl Store {
     /// Flips one bit of a file. In a state file, that bit is part of a bucket hash.
     pub(super) async fn flip_bit(&self, path: &str) {
         let mut bytes = self.get(path).await;
-        let hash = bytes.windows(4).rposition(|word| word == b"snap").map(|at| at + 9);
-        if let Some(byte) = hash.or(Some(bytes.len() / 2)).and_then(|at| bytes.get_mut(at)) {
+        // The ninth byte after the start of the last `snap` key is inside that key's hash.
+        let in_hash = bytes.windows(4).rposition(|word| word == b"snap").map(|at| at + 9);
+        if let Some(byte) = in_hash.or(Some(bytes.len() / 2)).and_then(|at| bytes.get_mut(at)) {
             *byte ^= 1;
         }
         self.put(path, bytes).await;

@@ -47,6 +47,7 @@ fn failed_initialisation_is_retried_at_the_next_start() {
     assert_eq!(pod.root_state(), PARTIAL_STATE);
 
     assert!(pod.starts() && pod.starts());
+    // `new-hist` failed twice and succeeded once. The last start did not call it.
     assert_eq!((pod.all_calls().len(), pod.root_state().as_str()), (3, COMPLETE_STATE));
 }
 
@@ -198,6 +199,7 @@ fn archive_command_is_split_at_spaces_without_shell_expansion() {
 
     pod.assert_blocked("mkdir or put command failed");
 
+    // Only the placeholders are replaced: `{0}` by the path in the archive, and `{1}` by the download's local path.
     let files = format!("a/{ROOT_STATE}./tmp/.stellar-operator/received");
     assert_eq!(pod.all_calls(), [format!("it's;|$(HOME)|$$|`id`|{files}|{{0}}|*|")]);
 }
@@ -273,6 +275,7 @@ fn archive_ahead_of_an_unverified_volume_is_offered_for_restore() {
     let restores_to = |ledger: u32| Some(Some(ledger));
 
     // The fake stellar-core's ledger hashes differ from the archive's, so any ledger after genesis is a fork.
+    // *Foreign* means that the archive's history is not the volume's.
     for (case, volume_ledger, offered_ledger, is_foreign) in [
         ("empty volume", 1, restores_to(39), false),
         ("forked volume", 20, unusable, true),
@@ -366,7 +369,7 @@ fn restore_sets_publish_queue_aside_and_is_retried_until_it_succeeds() {
     );
 
     assert!(pod.starts() && pod.starts());
-    assert_eq!(pod.calls("catchup").len(), 2);
+    assert_eq!(pod.calls("catchup").len(), 2, "one failure and one success");
     assert_eq!(pod.read("buckets/.set-aside/1/publishqueue/3f.checkpoint"), "queued");
 }
 
@@ -379,6 +382,7 @@ fn truncated_root_state_is_never_replaced() {
         ("on volume", volume_archive(), true),
     ] {
         let pod = pod_with(&config);
+        // Even the marker of an interrupted `new-hist` does not allow the state to be replaced.
         pod.write(NEW_HIST_BEGUN, "");
         pod.set_root_state(truncated);
 

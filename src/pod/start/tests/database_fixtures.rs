@@ -24,6 +24,9 @@ pub(super) const NO_TABLES: u32 = 0;
 pub(super) const SOME_TABLES: u32 = 9;
 
 /// A fake stellar-core that logs its calls. Its `new-db` deletes what that of stellar-core 27.1 deletes.
+///
+/// `new-db` writes one bucket, and either the PostgreSQL tables or `made $EXIT` to both SQLite files. It then exits
+/// with `$EXIT`. It fails before any change if `$EXIT` is 2, or if `stellar.db` contains `broken`.
 const STELLAR_CORE: &str = r#"#!/bin/sh
 echo "$*" >>../calls
 if test "$1" = upgrade-db; then echo SQLite format 3 >stellar-misc.db; exec grep -q old stellar.db; fi
@@ -35,7 +38,7 @@ if test -e ../tables; then echo 9 >../tables; else echo "made $EXIT" | tee stell
 exit "$EXIT"
 "#;
 
-/// A fake psql that answers from the files named below.
+/// A fake psql that answers from the files that the methods below write.
 const PSQL: &str = r#"#!/bin/sh
 test -e ../down && exit 2
 case $* in

@@ -1,5 +1,7 @@
 //! Tests when the database is created and when existing data is kept, with shell scripts in place of stellar-core and
 //! psql.
+//!
+//! Files that `new-db` would delete are first *set aside*: moved to `.set-aside/N/`, where N counts from 1.
 
 use std::fs;
 
@@ -57,7 +59,7 @@ fn half_created_database_is_created_again() {
 
         assert!(pod.starts(), "first successful start");
         assert!(pod.starts(), "restart with the existing database");
-        assert_eq!(pod.calls("new-db").len(), 3);
+        assert_eq!(pod.calls("new-db").len(), 3, "two failures and one success");
     }
 }
 
@@ -87,6 +89,7 @@ fn leftovers_of_an_interrupted_first_start_are_set_aside() {
 
 #[test]
 fn undetected_leftovers_are_set_aside_on_their_own_mount() {
+    // None of these files counts as a ledger, so `new-db` runs. It would not touch `core-copy`, which stays in place.
     let pod = sqlite_named_by_secret(&["../mount/core-wal", "../mount/core-copy", "buckets/.copying/1"]);
     std::os::unix::fs::symlink("../mount", pod.path("link")).unwrap();
 
@@ -120,6 +123,7 @@ fn existing_ledger_is_kept_even_after_an_interrupted_first_start() {
         "stellar.db",
         "stellar-misc.db",
     ];
+    // An interrupted `new-db` also leaves one bucket, so try both two buckets and one. PostgreSQL gets only those.
     for files in [&all[..], &all[1..]] {
         let buckets = &files[..files.len() - 2];
         for (extra_file, content) in [("copy.db", USER_DATA), (BEGUN_MARKER, "")] {
@@ -196,6 +200,7 @@ fn sqlite_file_named_by_a_secret_is_kept() {
     let pod = sqlite_named_by_secret(&files);
     std::os::unix::fs::symlink("../mount", pod.path("link")).unwrap();
 
+    // The marker's text is the database for which `new-db` had begun: the default one, or one at another path.
     for begun_with in [None, Some(""), Some("link/earlier")] {
         begun_with.inspect(|file| pod.write(BEGUN_MARKER, file));
 
@@ -209,10 +214,12 @@ fn sqlite_file_named_by_a_secret_is_kept() {
 
 #[test]
 fn failed_new_db_does_not_mark_foreign_postgres_tables_as_owned() {
+    // The user's confirmation is for the pod `first`. The next pod must ask again.
     let confirmed = postgres(12, &[]);
     assert!(!confirmed.starts_with(&[(POD_UID, "first"), (CONFIRMED_FOR, "first"), NEW_DB_FAILS_EARLY]));
     confirmed.assert_blocked("12 tables and is not marked");
 
+    // The pod counts no tables, but another node's ledger is there by the time `new-db` has failed.
     let filled_since_the_count = postgres(NO_TABLES, &[]);
     filled_since_the_count.set_ledger_state(USER_DATA);
     assert!(!filled_since_the_count.starts_with(&[NEW_DB_FAILS_EARLY]));
@@ -294,6 +301,7 @@ fn without_psql_start_needs_buckets_and_a_database_core_can_open() {
 
 #[test]
 fn postgres_is_marked_as_owned_only_if_the_volume_has_all_its_buckets() {
+    // A hash of zeros stands for an empty bucket, which has no file.
     let [present, missing, empty] = ["a", "b", "0"].map(|digit| digit.repeat(64));
     for (case, second_bucket, is_owned) in [("all buckets", empty, true), ("a bucket is missing", missing, false)] {
         let pod = postgres(SOME_TABLES, &[READY_MARKER, &format!("buckets/bucket-{present}.xdr")]);

@@ -32,6 +32,7 @@ fn assert_survives_every_fault(original: &Pod) {
     let without_fault = original.copy();
     let before = count_user_files(&without_fault);
     let starts = without_fault.starts();
+    // The prefix matches both `new-db` and `new-hist`.
     let creates = !without_fault.calls("new-").is_empty();
     assert_eq!(count_user_files(&without_fault), before);
 

@@ -21,8 +21,10 @@ use crate::pod::start::host::{Host, Operation};
 use crate::pod::start::{Container, Prepare, report_error};
 use crate::pod_messages::{from_text, to_text};
 
+/// The only member of the quorum set. Any valid public key would do.
 const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
 
+/// The pod of `stellar/validator-1`, whose StellarNode has the UID `1`.
 pub(super) struct Pod {
     directory: TempDir,
     /// Whether the main container runs next, rather than the init container `new-db`.
@@ -108,8 +110,8 @@ impl Pod {
 
     /// Runs the container once. An error is its termination message.
     ///
-    /// `POD_UID` and `EMPTY_DATABASE` in `environment` set the pod's UID and its annotation. An operation fails if
-    /// `is_allowed` returns `false`.
+    /// `POD_UID` and `EMPTY_DATABASE` in `environment` set the pod's UID and its annotation. `EXIT`, which is 0 by
+    /// default, controls the fake stellar-core. An operation fails if `is_allowed` returns `false`.
     pub(super) fn run(
         &self,
         environment: &[(&str, &str)],
@@ -229,10 +231,11 @@ pub(super) fn run_with_fault(pod: &Pod, fault: Fault) -> Option<Result<(), Strin
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&calls);
     let outcome = pod.run(&[("POD_UID", "pod")], move |call| {
-        let before = counter.fetch_add(usize::from(call == counted), Ordering::Relaxed);
+        let earlier_calls = counter.fetch_add(usize::from(call == counted), Ordering::Relaxed);
         match fault {
-            Fault::Interrupt(_) => call == Operation::Wait || before <= index,
-            Fault::FailedWrite(_) | Fault::FailedRead(_) => call != counted || before != index,
+            // A kill makes every later operation fail, except the wait for a child that is already running.
+            Fault::Interrupt(_) => call == Operation::Wait || earlier_calls <= index,
+            Fault::FailedWrite(_) | Fault::FailedRead(_) => call != counted || earlier_calls != index,
         }
     });
     (calls.load(Ordering::Relaxed) > index).then_some(outcome)

@@ -38,6 +38,7 @@ impl Pod {
     }
 
     /// Grants a permit for the volume's current ledger. `network_ledger` is the ledger that other voters have reached.
+    /// A permit writes a ledger as `NUMBER:HASH`, and the fake's hashes are all 0.
     fn grant_permit(&self, role: &Value, network_ledger: Option<u32>) {
         let permit =
             json!({ "pod": "pod", "ledger": self.read("../ledger") + ":0", "role": role, "reached": network_ledger });
@@ -55,6 +56,7 @@ impl Pod {
             ("report", REPORT_FILE),
         ];
         let paths = paths.map(|(flag, path)| format!("--{flag}={}{path}", self.path("..").display()));
+        // `second` is the volume name that `set_unverified(true)` gives the pod.
         let args =
             format!("await-ledger --step=wait --node=stellar/a --pod-uid={uid} --volume=second --cluster-domain=local");
         let args = args.split(' ').map(str::to_owned).chain(paths);
@@ -71,6 +73,7 @@ fn reboot_neither_loses_a_permit_task_nor_drops_a_new_vote() {
     let _entered = runtime.enter();
 
     // A resume or restore drops the saved vote. A start far behind the network catches up to checkpoint 255.
+    // `next_role` is the role of a second permit, which is needed if the ledger changes before the reboot.
     // `expected` has the last ledger and the saved vote with which stellar-core finally starts.
     for (role, archive_end, network_ledger, next_role, expected) in [
         (json!("resume"), 63, None, "resume", ["63", ""]),

@@ -62,6 +62,7 @@ async fn commands_work_on_the_private_network_sample() {
     })
     .await;
 
+    // `recover` leaves a voting network alone.
     assert!(run(&env, &["recover", "--name=sample"]).contains("nothing was changed"));
     assert_commands_work(&env, names[0]);
 }

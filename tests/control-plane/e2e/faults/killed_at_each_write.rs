@@ -176,7 +176,7 @@ async fn assert_rollout_survives_kills(name: &str, rollout: Rollout, kill: Kill)
         let has_seen_delete = Arc::clone(&has_seen_delete);
         proxy.set_handler(move |call| {
             let survives = !call.is_write() || write_count.fetch_add(1, Ordering::SeqCst) + 1 < fatal_write_number;
-            // The first DELETE is always fatal, because it may be the first write of a run.
+            // The first DELETE is always fatal. As the first write of a run, it would escape `BeforeSecondWrite`.
             let is_first_delete = call.method == Method::DELETE && !has_seen_delete.swap(true, Ordering::SeqCst);
             if survives && !is_first_delete {
                 return RequestAction::Pass;

@@ -1,5 +1,6 @@
 //! A private network keeps its ledger when volumes are lost or restored, and `stellar-operator recover` ends a halt.
 //! A simulated pod stores the number of its last ledger in a file on its volume, which the tests read and overwrite.
+//! A validator's condition `Voting` has the reason `PodReady` while it votes, and `Ledger` shows a recovery's state.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -112,7 +113,8 @@ async fn new_network_with_generated_quorum_set_starts_without_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_network_with_written_quorum_sets_starts_without_restarts() {
-    // On a busy machine a simulated pod reports before kubectl has created the next node. So the pods come later.
+    // On a busy machine a simulated pod could report its volume before kubectl has created the next node.
+    // So the first operator creates no pods, and a second one takes over once all nodes exist.
     let mut without_pods = Options::default();
     without_pods.arguments.push("--no-node-controller".to_owned());
     let mut env = TestEnv::start("first-start-written", without_pods).await;
@@ -133,7 +135,7 @@ async fn assert_starts_without_restarts(env: &TestEnv) {
     assert_eq!(env.last_restarts(&FOUR).into_values().flatten().count(), 0);
 }
 
-/// The uids of the validators' pods that still wait for a start permit, the annotation `stellar.org/start`.
+/// The UIDs of the validators' pods that do not have a start permit (the annotation `stellar.org/start`) yet.
 fn waiting_pods(env: &TestEnv, names: &[&str]) -> Vec<Value> {
     let pods = names.iter().filter_map(|name| env.get(&format!("pod/{name}-0")));
     let waiting = pods.filter(|pod| pod["metadata"]["annotations"]["stellar.org/start"].is_null());
@@ -360,6 +362,7 @@ async fn recovery_across_two_namespaces_needs_a_confirmation_in_each() {
                 .map(drop)
         })
         .await;
+        // Only the pods of the first namespace, validator-1 and validator-2, are counted.
         assert_eq!(waiting_pods(&env, &FOUR).len(), 2);
         recover(&env, &["--yes"]).await
     };
@@ -504,6 +507,7 @@ async fn three_validators_heal_a_lost_volume_and_recover_from_a_deletion() {
     })
     .await;
     let (succeeded, printed) = recover(&env, &["--yes"]).await;
+    // The plan warns that the deleted validator's ledger is unknown.
     assert!(succeeded && printed.contains("Not compared: "), "{printed}");
     wait_for_quorum_set(&env, &validators, &[1, 2]).await;
 }
@@ -543,6 +547,7 @@ async fn network_announces_a_halt_and_recovers_when_one_seed_changes() {
     })
     .await;
     assert_network_advances_past(&env, &FOUR, 1).await;
+    // The old key no longer votes, so restarting a second validator leaves two of the three that the old set needs.
     let announced: Vec<String> = FOUR.iter().flat_map(|name| env.events(name, "NetworkHalts")).collect();
     assert!(announced.concat().contains("needs 3 of its 4"), "{announced:?}");
 }

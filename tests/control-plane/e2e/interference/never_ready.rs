@@ -36,6 +36,7 @@ async fn never_ready_validator_delays_others_only_while_it_holds_a_slot() {
     wait_for_new_version(&env, &FOUR).await;
     let history = env.recorder().history();
     let expected = add_outages(&outages, &FOUR, 1);
+    // The newcomer never voted, so it has an entry with no outage.
     let expected = add_outages(&expected, &["validator-5"], 0);
     assert_eq!(history.outage_counts(), expected, "{history}");
     assert_eq!(env.peers().len(), 4, "the new validator is no peer yet");

@@ -148,7 +148,8 @@ async fn rollout_completes_when_stateful_sets_are_deleted_during_it() {
     list.assert_never_fewer_peers_than(4);
 }
 
-/// A server-side apply creates a missing object, whatever resourceVersion it names.
+/// A server-side apply creates a missing object, whatever resourceVersion it names. A StatefulSet revived that way
+/// would keep the old volume name in its template, so its volume would not be verified again.
 #[tokio::test(flavor = "multi_thread")]
 async fn late_template_write_does_not_revive_a_deleted_stateful_set() {
     let env = TestEnv::without_operator("deleted-in-between").await;

@@ -1,11 +1,14 @@
 //! With `stellar.org/protect`, only the operator replaces the pods of a user's StatefulSet.
 //!
 //! `Release::new(name, seeds)` is a Helm release of a protected StatefulSet, with one pod for each of these seeds.
+//! Its `broken()` copy has a config with which the pods cannot vote.
 
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, Release, TestEnv, UserManagedNodes, operator_binary, wait_for};
 
 const WAIT_COMMAND: &str = "wait --timeout 4m";
+/// The first pod with a sidecar finds no other pod on the peer list, so its config has to name some peer.
+const PLACEHOLDER_PEER: &str = "127.0.0.1:1";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Webhook {
@@ -26,8 +29,7 @@ fn stored_stateful_set(env: &TestEnv, name: &str) -> Value {
 async fn helm_release_joins_rolls_back_a_bad_upgrade_and_leaves_cleanly() {
     let env = TestEnv::start("protected", long_timeouts()).await;
     let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    // The first pod with a sidecar finds no other pod on the peer list, so the config names a peer.
-    let good = Release::new("core", 1..=3).with_config("KNOWN_PEERS", json!(["127.0.0.1:1"]));
+    let good = Release::new("core", 1..=3).with_config("KNOWN_PEERS", json!([PLACEHOLDER_PEER]));
     let keys = [1, 2, 3].map(|number| nodes.keys.public_key(number));
     let good = good.with_config("QUORUM_SET", json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": keys }));
     let plain = good.without_join_label();
@@ -103,6 +105,7 @@ async fn no_update_replaces_pods_during_a_pause_even_without_the_operator() {
         )
         .expect_success("pause");
     for (client, release) in &releases_by_client {
+        // `kubectl replace` needs an existing object.
         send(&client.replace("replace", "create"), release).expect_success(client);
     }
     nodes.run(WAIT_COMMAND);
@@ -142,7 +145,7 @@ async fn no_update_replaces_pods_during_a_pause_even_without_the_operator() {
 async fn pod_without_a_pvc_is_replaced_only_after_data_loss_is_accepted() {
     let env = TestEnv::start("protected-adopted", long_timeouts()).await;
     let nodes = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
-    let release = Release::new("core-1", [1]).with_config("KNOWN_PEERS", json!(["127.0.0.1:1"]));
+    let release = Release::new("core-1", [1]).with_config("KNOWN_PEERS", json!([PLACEHOLDER_PEER]));
     nodes
         .kubectl(
             "apply -f -",

@@ -12,6 +12,7 @@ use test_kit::{DEFAULT_TIMEOUT, Options, Proxy, RequestAction, TestEnv, Validato
 const IDLE_TIME: Duration = Duration::from_secs(5);
 /// The limit for two idle replicas together.
 const MAX_CALLS_PER_MINUTE: usize = 25;
+/// The leader renews its Lease every 3 s.
 const LEASE_RENEWALS_PER_MINUTE: usize = 20;
 /// The watched resources. The operator reads them from its caches.
 const WATCHED: [&str; 8] = [

@@ -80,7 +80,8 @@ async fn new_leader_does_not_stop_a_validator_for_a_stale_cached_spec() {
     drop(leader);
     let generation = set()["metadata"]["generation"].clone();
 
-    // A reconcile would scale to 0 before it creates the Service.
+    // The Service's return proves a reconcile. With the stale spec, that would first scale the StatefulSet to 0, and
+    // so raise its generation.
     let service = "service/validator-1-headless";
     env.kubectl(&["delete", service]).expect_success("delete the Service");
     wait_for("the new leader to wait or to reconcile", DEFAULT_TIMEOUT, async || {
