@@ -6,6 +6,8 @@
 //! `docs/architecture.md` lists the checks and the rules.
 //!
 //! A pod with `FailsLate` hangs only after its slot has ended. The votes of a `Slow` pod arrive too late to count.
+//! `Watcher` is a version that does not vote by design, and `OtherKey` votes with another key. `Layout` describes each
+//! network. `plan_without_polling` is the plan of the `peers` command, which relies on the vetoes that the leader stored.
 //!
 //! A quorum is 3 of 4 validators, or 5 of 7. Tests use seven where the quorum alone would allow a second restart.
 

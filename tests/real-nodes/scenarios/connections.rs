@@ -12,10 +12,15 @@ fn pod_ip(network: &Network, validator: &str) -> String {
     network.kubectl(&format!("get pod {validator}-0 -o jsonpath={{.status.podIP}}"))
 }
 
-/// Cuts the peer connections between `validator` and the `others`.
-fn cut_between(network: &Network, validator: &str, others: [&str; 2]) -> Firewall {
-    let addresses = others.map(|other| pod_ip(network, other)).join(", ");
-    let filter = format!("ip saddr {{ {addresses} }}");
+/// Cuts `validator` off from the pods of the `others`.
+fn cut_between(network: &Network, validator: &str, others: &[&str]) -> Firewall {
+    let mut addresses = Vec::new();
+    for other in others {
+        let pods = format!("get pods -l app.kubernetes.io/instance={other} -o jsonpath={{.items[*].status.podIP}}");
+        addresses.extend(network.kubectl(&pods).split_whitespace().map(str::to_owned));
+    }
+
+    let filter = format!("ip saddr {{ {} }}", addresses.join(", "));
     Firewall::new(&format!("{validator}-0"), &[&filter])
 }
 
@@ -48,8 +53,9 @@ async fn partition_of_ten_minutes_suggests_no_recovery_and_restarts_nothing() {
     network.apply();
     assert!(network.run("wait --timeout 30m").0);
 
-    let second_half = ["validator-3", "validator-4"];
-    let firewalls = ["validator-1", "validator-2"].map(|validator| cut_between(&network, validator, second_half));
+    // The captive cores of Horizon and RPC would relay votes between the halves.
+    let second_half = ["validator-3", "validator-4", "horizon", "rpc"];
+    let firewalls = ["validator-1", "validator-2"].map(|validator| cut_between(&network, validator, &second_half));
     let members = "stellar/validator-3, stellar/validator-4 (port 11625)";
     network
         .wait_for_condition("validator-1", "PeersReachable", members)

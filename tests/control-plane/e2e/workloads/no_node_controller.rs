@@ -8,7 +8,7 @@ use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
 use crate::fixtures::patch_spec;
 
-/// Longer than every wait of the operator in this test except `--restart-fuse`.
+/// Longer than the waits that could delay a restart in this test.
 const IDLE_TIME: Duration = Duration::from_secs(6);
 
 #[tokio::test(flavor = "multi_thread")]
