@@ -88,14 +88,15 @@ groups:
         # This also covers local paths and emptyDirs, which have no kubelet metrics. The 2m range spans container restarts.
         expr: >-
           max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason!~".*Low"}[2m])) > 0
+          or max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="Connected", reason="PvcDeleted"}[2m])) > 0
           or (max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason=~".*Low"}[2m])) > 0
           unless on (namespace) ALERTS{alertname=~"StellarVolumeFills|StellarVolumeRunsOutOfInodes"})
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Validators in {{ $labels.namespace }} whose volume needs attention ({{ $labels.reason }}): {{ $value }}."
-          description: See each validator's StorageHealthy condition for the problem and its fix.
+          summary: "Nodes in {{ $labels.namespace }} whose volume needs attention ({{ $labels.reason }}): {{ $value }}."
+          description: See each node's StorageHealthy condition, or `stellar-operator peers`, for the problem and its fix.
           runbook_url: docs/operations.md#stellarstorageunhealthy
       - alert: StellarReleaseTooOld
         expr: max by (namespace, node_type, reason) (max_over_time(stellar_operator_nodes{condition="ProtocolSupported"}[2m])) > 0
