@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::kubelet::Process;
 use super::world::{Host, Version, World, whole_second};
 use crate::labels;
 use crate::peers::NodeId;
@@ -31,6 +32,13 @@ impl StartFault {
     }
 }
 
+impl Process {
+    /// Returns `true` if the pod reports a missing ConfigMap, whether or not its template is to blame.
+    pub(super) fn lacks_config(&self) -> bool {
+        self.start_fault == Some(StartFault::MissingConfig)
+    }
+}
+
 impl Host {
     /// Returns `true` if a new pod could not vote here, whatever its template.
     pub(super) fn is_faulty(&self) -> bool {
@@ -49,9 +57,6 @@ impl World {
             }
 
             let is_pruned = self.consensus.pruned.contains(&process.program.version);
-            if is_pruned {
-                self.tally.blocked_versions.insert(process.program.version);
-            }
             let template_fault = is_pruned.then_some(StartFault::MissingConfig);
             process.start_fault = self.hosts[name].start_fault.or(template_fault);
             process.created_at = self.now;

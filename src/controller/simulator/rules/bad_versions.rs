@@ -43,7 +43,8 @@ impl World {
         let is_voting = self.processes.get(pod).is_some_and(Process::votes);
         // Whether the change was pending while the validator voted. Otherwise, it is a repair made during an outage.
         let was_waiting = is_voting || run.waiting_version == Some(next);
-        if rules_apply && (is_voting || self.works(run.version)) {
+        let can_start = self.works(run.version) && !self.processes.get(pod).is_some_and(Process::lacks_config);
+        if rules_apply && (is_voting || can_start) {
             self.check_spread(pod, &run, was_waiting);
             if !is_voting {
                 self.check_non_voter_is_spared(pod, &run, was_waiting);

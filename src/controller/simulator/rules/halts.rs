@@ -6,7 +6,7 @@
 use super::{Excuse, LastRun};
 use crate::controller::simulator::consensus::KeySet;
 use crate::controller::simulator::kubelet::Process;
-use crate::controller::simulator::world::{INITIAL_VERSION, NEIGHBOUR, Version, World};
+use crate::controller::simulator::world::{INITIAL_VERSION, NEIGHBOUR, PRIVATE, Version, World};
 use crate::peers::NodeId;
 
 impl World {
@@ -61,9 +61,11 @@ impl World {
             return (version != INITIAL_VERSION).then_some(Excuse::EarlierChange);
         }
 
-        // A held change is no repair, and is released only if the old template fails to start.
+        // A held change is no repair, and is released only if the old template fails to start. A member of an
+        // organisation waits even then, because the change may have broken a member in another cluster.
         let cannot_start = self.consensus.pruned.contains(&version) && process.start_fault.is_some();
-        if run.waiting_version == Some(desired_version) && !cannot_start {
+        let is_org_member = process.is_stellar_node && process.program.network != PRIVATE;
+        if run.waiting_version == Some(desired_version) && (!cannot_start || is_org_member) {
             return Some(Excuse::WaitedBeforeOutage);
         }
         None
