@@ -30,6 +30,8 @@
 
 #[doc(hidden)]
 pub mod apply;
+#[cfg(test)]
+mod disabled_checks;
 #[doc(hidden)]
 pub mod discovery;
 #[doc(hidden)]

@@ -43,7 +43,7 @@ pub(crate) fn adjust(
 
         // A simulator test disables the rules below, to prove that rule R2 depends on them.
         #[cfg(test)]
-        if super::gate::disabled_checks::is_disabled("one restart") {
+        if crate::controller::disabled_checks::is_disabled("one restart") {
             continue;
         }
 

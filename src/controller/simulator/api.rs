@@ -16,12 +16,12 @@ use serde::de::DeserializeOwned;
 use serde::de::value::MapDeserializer;
 use serde_json::{Value, json};
 
+use crate::controller::disabled_checks::is_disabled;
 use crate::controller::observe::assemble::Objects;
 use crate::controller::observe::cached_node::{CachedNode, base_nodes};
 use crate::controller::observe::deleted_pvcs::PvcMetadata;
 use crate::controller::observe::observed::Observed;
 use crate::controller::observe::trim::Cached;
-use crate::controller::rollout::gate::disabled_checks::is_disabled;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::peers::NodeId;

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
+use crate::controller::disabled_checks::DISABLED_CHECK_ENV;
 use crate::controller::rollout::gate::CHECKS;
-use crate::controller::rollout::gate::disabled_checks::DISABLED_CHECK_ENV;
 
 /// Names a safeguard outside the gate that tests can also disable: checking that a pod without a sidecar has a PVC.
 pub(super) const PVC_SAFEGUARD: &str = "PVC without sidecar";

@@ -22,7 +22,7 @@ use crate::controller::rollout::record::{self, Outcome};
 /// A pod that is merely slow, as during an image pull, reports no failure.
 pub(in crate::controller::rollout) fn fails_to_start(gate: &Gate<'_>, validator: &Validator) -> bool {
     #[cfg(test)]
-    if super::disabled_checks::is_disabled("release") {
+    if crate::controller::disabled_checks::is_disabled("release") {
         return false;
     }
 
@@ -76,7 +76,7 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// that [`check`] refuses could end those waits.
 pub(super) fn is_being_replaced(stop: &Stop<'_, '_>) -> bool {
     #[cfg(test)]
-    if super::disabled_checks::is_disabled("replace old template") {
+    if crate::controller::disabled_checks::is_disabled("replace old template") {
         return false;
     }
 

@@ -17,7 +17,7 @@ impl Planner<'_, '_> {
     /// Returns `true` if the holder is stuck, and should give its slot to another validator of its group.
     pub(super) fn yields_while_stuck(&mut self, slot: &Slot, holder: &Validator) -> bool {
         #[cfg(test)]
-        if crate::controller::rollout::gate::disabled_checks::is_disabled("stuck repair") {
+        if crate::controller::disabled_checks::is_disabled("stuck repair") {
             return false;
         }
 

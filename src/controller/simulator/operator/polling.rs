@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::controller::disabled_checks::is_disabled;
 use crate::controller::model::holder_ledger::{HolderLedger, HolderLedgers};
 use crate::controller::model::quorum_report::{QuorumReports, TrackedQuorumReport};
 use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
 use crate::controller::model::user_managed::LedgerRetention;
 use crate::controller::observe::observed::Observed;
-use crate::controller::rollout::gate::disabled_checks::is_disabled;
 use crate::controller::simulator::api::Api;
 use crate::controller::simulator::disabled_checks::PVC_SAFEGUARD;
 use crate::controller::simulator::world::{World, time};

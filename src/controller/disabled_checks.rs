@@ -1,4 +1,4 @@
-//! Lets tests disable individual gate checks, to prove that each check is needed.
+//! Lets tests disable a gate check or another safeguard, to prove that it is needed.
 
 use std::cell::Cell;
 use std::sync::LazyLock;
