@@ -74,6 +74,27 @@ fn waiting_change_is_safe_when_another_validator_fails() {
 }
 
 #[test]
+fn non_voter_keeps_old_template_if_network_halts_just_after_slot_is_granted() {
+    let stages: [(Pause, &[Event]); 3] = [
+        (Instant, &[LastStopsVoting]),
+        (Instant, &[Upgrade(NeverVotes)]),
+        (Short, &[DeleteFirst]),
+    ];
+
+    assert_eq!(
+        count_violations(&[Layout::FourNodes, Layout::TwoNamespaces], &stages),
+        0
+    );
+}
+
+#[test]
+fn old_template_that_cannot_start_is_tried_once_despite_second_edit() {
+    let stages: [(Pause, &[Event]); 2] = [(Instant, &[DeleteLastAndRotate(Good(2))]), (Short, &[Upgrade(Good(4))])];
+
+    assert_eq!(count_violations(&[Layout::FourNodes], &stages), 0);
+}
+
+#[test]
 #[ignore = "make search"]
 fn long_search_finds_no_violation_with_damage_before_and_after_change() {
     let reactions = [

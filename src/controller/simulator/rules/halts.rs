@@ -72,14 +72,13 @@ impl World {
     }
 
     /// R17: once a voter has failed to start with its old template, no other voter restarts with that template.
-    pub(super) fn check_old_template(&mut self, pod: &NodeId, process: &Process, next: Version) {
+    pub(super) fn check_old_template(&self, pod: &NodeId, process: &Process, next: Version) {
         let is_outdated = self
             .find_manifest(process.key)
             .is_some_and(|manifest| manifest.version != next);
         if is_outdated && self.consensus.pruned.contains(&next) {
-            let is_first_attempt = self.tally.failed_templates.insert(next);
             self.require(
-                is_first_attempt,
+                !self.tally.failed_templates.contains(&next),
                 "R17: a second voter restarts with a template that cannot start",
                 pod,
             );
