@@ -95,6 +95,17 @@ fn old_template_that_cannot_start_is_tried_once_despite_second_edit() {
 }
 
 #[test]
+fn fix_reaches_user_managed_pods_although_first_pod_stays_blocked() {
+    let stages: [(Pause, &[Event]); 3] = [
+        (Instant, &[AllCrash]),
+        (Instant, &[Upgrade(Good(2))]),
+        (Short, &[Block(Unschedulable), Block(MissingConfig)]),
+    ];
+
+    assert_eq!(count_violations(&[Layout::ThreeStatefulSets], &stages), 0);
+}
+
+#[test]
 #[ignore = "make search"]
 fn long_search_finds_no_violation_with_damage_before_and_after_change() {
     let reactions = [

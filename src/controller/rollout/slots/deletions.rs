@@ -45,7 +45,11 @@ impl<'a> Planner<'a, '_> {
 
         let should_release = match holder.availability.up_since() {
             Some(up_since) => self.has_new_pod_passed_trial(slot, validator, up_since),
-            None => is_non_voter_back(slot, holder) || self.yields_to_repair(holder),
+            None => {
+                is_non_voter_back(slot, holder)
+                    || self.yields_to_repair(holder)
+                    || self.yields_while_stuck(slot, validator)
+            }
         };
         if should_release {
             return None;
