@@ -51,6 +51,9 @@ impl World {
             }
         }
 
+        if is_voting {
+            self.tally.broken_voters.insert(pod.clone());
+        }
         self.tally.victims.entry(pod.clone()).or_insert(Victim {
             key: run.key,
             was_voting: is_voting,
@@ -91,10 +94,15 @@ impl World {
         let is_public = self
             .find_manifest(run.key)
             .is_some_and(|manifest| manifest.network != PRIVATE);
+        let other_keys = self.able_keys().without(KeySet::single(run.key));
+
+        // The voters may have loaded a smaller set since this validator last ran.
+        let voters = self.processes.values().filter(|process| process.votes());
+        let sets_of_voters = voters.filter_map(|voter| voter.quorum_set.as_ref());
         is_public
-            || run
-                .quorum_set
-                .is_met_by(self.able_keys().without(KeySet::single(run.key)))
+            || sets_of_voters
+                .chain([&run.quorum_set])
+                .any(|set| set.is_met_by(other_keys))
     }
 
     /// R18: requires an excuse for each validator other than `pod` on which a bad version has failed.
@@ -102,6 +110,9 @@ impl World {
         let is_overridden = self
             .find_manifest(run.key)
             .is_some_and(|manifest| self.tally.overridden.contains(&manifest.id));
+        let is_voting = self.processes.get(pod).is_some_and(Process::votes);
+        let other_keys = run.quorum_set.keys().without(KeySet::single(run.key));
+        let is_always_needed = !run.quorum_set.is_met_by(other_keys);
         let mut excuses = Vec::new();
 
         for (other, victim) in &self.tally.victims {
@@ -117,6 +128,10 @@ impl World {
                 Some(Excuse::Approved)
             } else if shows_nothing && self.has_quorum_without(run) {
                 Some(Excuse::SparesBoth)
+            } else if shows_nothing && run.version != INITIAL_VERSION && !is_voting {
+                Some(Excuse::EarlierChange)
+            } else if shows_nothing && is_always_needed {
+                Some(Excuse::WaitingCannotHelp)
             } else {
                 self.excuse_for_unnoticed_failure(other, victim)
             };
@@ -192,6 +207,7 @@ impl World {
                 && new.reports_in_sync(self.now)
             {
                 victim.has_voted = true;
+                self.tally.broken_voters.insert(pod.clone());
                 victim.outlived_rollout |= is_rollout_finished;
             }
         }

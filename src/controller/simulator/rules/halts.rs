@@ -3,10 +3,13 @@
 //! A validator is *curable* if it cannot vote now, but could with a new pod that has the desired version. A
 //! version is *pruned* if a ConfigMap that its template needs is gone, so that no new pod can start with it.
 
+use jiff::Timestamp;
+
 use super::{Excuse, LastRun};
 use crate::controller::simulator::consensus::KeySet;
+use crate::controller::simulator::damage::StartFault;
 use crate::controller::simulator::kubelet::Process;
-use crate::controller::simulator::world::{INITIAL_VERSION, NEIGHBOUR, PRIVATE, Version, World};
+use crate::controller::simulator::world::{INITIAL_VERSION, NEIGHBOUR, PRIVATE, Version, World, time};
 use crate::peers::NodeId;
 
 impl World {
@@ -26,7 +29,7 @@ impl World {
             if process.can_vote() {
                 possible_voters.push((pod, run));
             } else if self.works(desired_version) && !self.hosts[pod].is_faulty() {
-                match self.excuse_for_withheld_cure(process, run, desired_version) {
+                match self.excuse_for_withheld_cure(pod, run, desired_version) {
                     Some(excuse) => excuses.push(excuse),
                     None => possible_voters.push((pod, run)),
                 }
@@ -46,7 +49,8 @@ impl World {
     }
 
     /// Returns why a curable validator may have to wait for the user.
-    fn excuse_for_withheld_cure(&self, process: &Process, run: &LastRun, desired_version: Version) -> Option<Excuse> {
+    fn excuse_for_withheld_cure(&self, pod: &NodeId, run: &LastRun, desired_version: Version) -> Option<Excuse> {
+        let process = &self.processes[pod];
         let version = process.program.version;
 
         if process.pvc_deleted_at.is_some() {
@@ -67,6 +71,39 @@ impl World {
         let is_org_member = process.is_stellar_node && process.program.network != PRIVATE;
         if run.waiting_version == Some(desired_version) && (!cannot_start || is_org_member) {
             return Some(Excuse::WaitedBeforeOutage);
+        }
+        if is_org_member && self.edit_predates_visible_stop(pod, run) {
+            return Some(Excuse::WaitedBeforeOutage);
+        }
+
+        self.excuse_from_other_validator(pod, desired_version)
+    }
+
+    /// Returns `true` if the user's last edit is no newer than the pod, or came before its failure could be recorded.
+    fn edit_predates_visible_stop(&self, pod: &NodeId, run: &LastRun) -> bool {
+        let (_, edited_at) = run.last_edit;
+        let created = &self.api.pods.all[pod]["metadata"]["creationTimestamp"];
+        let created: Timestamp = serde_json::from_value(created.clone()).unwrap();
+
+        let last_vote = self.consensus.last_votes.get(&run.key);
+        time(edited_at) <= created || last_vote.is_some_and(|voted_at| edited_at <= voted_at + 2 * self.timing.step)
+    }
+
+    /// Returns why the desired version may have to prove itself on another validator first.
+    fn excuse_from_other_validator(&self, pod: &NodeId, desired_version: Version) -> Option<Excuse> {
+        let is_revert = desired_version == INITIAL_VERSION;
+        let is_broken_voter = self.tally.broken_voters.contains(pod);
+
+        for (other, process) in self.processes.iter().filter(|(other, _)| *other != pod) {
+            let has_fix = process.program.version == desired_version;
+            let was_restarted = !self.hosts[other].restarts.is_empty();
+            if has_fix && was_restarted && process.start_fault == Some(StartFault::SlowPull) {
+                return Some(Excuse::SlowPull);
+            }
+            // If the bad version broke both validators, one of them must get the fix.
+            if self.tally.broken_voters.contains(other) && !is_revert && (has_fix || !is_broken_voter) {
+                return Some(Excuse::FailedElsewhere);
+            }
         }
         None
     }

@@ -8,7 +8,6 @@
 
 use super::Excuse;
 use crate::controller::model::options::QuorumGuard;
-use crate::controller::model::snapshot::Cause;
 use crate::controller::simulator::consensus::{Key, KeySet, MISSED_AFTER, QuorumModel, public_key};
 use crate::controller::simulator::kubelet::Process;
 use crate::controller::simulator::user::Kind;
@@ -21,7 +20,7 @@ impl World {
     ///
     /// A dropped key is missing from the pod's next config, so the new pod will not need its vote. A validator that is
     /// removed, or has never voted, may stay absent forever.
-    pub(super) fn unawaited_keys(&self, process: &Process, cause: Cause) -> KeySet {
+    pub(super) fn unawaited_keys(&self, process: &Process) -> KeySet {
         let trusted_keys = self
             .processes
             .values()
@@ -34,7 +33,7 @@ impl World {
         trusted_keys
             .iter()
             .filter(|&key| {
-                let is_dropped = cause == Cause::SpecChanged && !next_config.contains(public_key(key));
+                let is_dropped = !next_config.contains(public_key(key));
                 is_dropped || self.is_removed(key) || self.has_never_voted(key)
             })
             .collect()
