@@ -9,12 +9,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
+
+use socket2::{Domain, Socket, Type};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const WELL_KNOWN: &str = ".well-known/stellar-history.json";
@@ -401,14 +403,24 @@ fn server_fails_with_advice_when_its_port_is_in_use() {
     assert!(stderr.contains("in use"), "{stderr}");
 }
 
+/// Connects from the address `client`. On Linux, all of 127.0.0.0/8 is loopback.
+fn connect_from(client: Ipv4Addr, port: u16) -> TcpStream {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.bind(&SocketAddr::from((client, 0)).into()).unwrap();
+    socket
+        .connect(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())
+        .unwrap();
+    socket.into()
+}
+
 /// Starts `count` downloads of a 64 MiB file, and reads only the first byte of each.
-fn stalled_downloads(server: &Server, count: usize) -> Vec<TcpStream> {
+fn stalled_downloads(server: &Server, client: Ipv4Addr, count: usize) -> Vec<TcpStream> {
     let file = std::fs::File::create(server.dir().join("large")).unwrap();
     file.set_len(64 << 20).unwrap();
 
     let mut downloads = Vec::new();
     for _ in 0..count {
-        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, server.port)).unwrap();
+        let mut stream = connect_from(client, server.port);
         stream.write_all(b"GET /large HTTP/1.1\r\nHost: here\r\n\r\n").unwrap();
         stream.read_exact(&mut [0; 1]).unwrap();
         downloads.push(stream);
@@ -421,7 +433,8 @@ fn stalled_downloads(server: &Server, count: usize) -> Vec<TcpStream> {
 fn stalled_downloads_use_little_memory() {
     let server = Server::with_archive();
 
-    let _downloads = stalled_downloads(&server, 120);
+    // One client may have only 32 connections, so it takes four clients to fill the server's limit of 128.
+    let _downloads = [2, 3, 4, 5].map(|host| stalled_downloads(&server, Ipv4Addr::new(127, 0, 0, host), 32));
 
     assert_eq!(server.get(&format!("/{CHECKPOINT}")).status, 200);
     // The container's memory limit is 64 MiB.
@@ -434,7 +447,7 @@ fn stalled_downloads_use_little_memory() {
 fn connection_without_a_request_is_closed_when_its_client_is_over_the_limit() {
     let server = Server::with_archive();
     // Far more than the 32 connections that one client may have. Beyond those, each new connection closes another.
-    let downloads = stalled_downloads(&server, 120);
+    let downloads = stalled_downloads(&server, Ipv4Addr::LOCALHOST, 120);
 
     // Connections without a request are closed first, so these displace each other rather than the downloads.
     let mut extra_connections: Vec<_> = (0..20)

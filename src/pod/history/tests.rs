@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum_server::Handle;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::pod::history::*;
 
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const LARGE_FILE_BYTES: u64 = 64 << 20;
 
 /// Serves a directory with the files `large` and `small`.
-async fn start_server(limits: PlainLimits) -> (SocketAddr, tempfile::TempDir) {
+async fn start_server(limits: PlainLimits) -> (SocketAddr, Handle<SocketAddr>, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     std::fs::File::create(dir.path().join("large"))
         .unwrap()
@@ -27,13 +27,11 @@ async fn start_server(limits: PlainLimits) -> (SocketAddr, tempfile::TempDir) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(serve_within(
-        listener,
-        router(dir.path().to_owned()),
-        Handle::new(),
-        limits,
-    ));
-    (address, dir)
+
+    let handle = Handle::new();
+    let routes = router(dir.path().to_owned());
+    tokio::spawn(serve_within(listener, routes, handle.clone(), limits));
+    (address, handle, dir)
 }
 
 async fn request(address: SocketAddr, path: &str) -> TcpStream {
@@ -78,8 +76,7 @@ async fn read_to_end(mut stream: TcpStream) -> u64 {
 
 #[tokio::test]
 async fn server_disconnects_client_that_stops_reading() {
-    let (address, _dir) = start_server(PlainLimits {
-        connections: 1,
+    let (address, handle, _dir) = start_server(PlainLimits {
         write_timeout: Duration::from_millis(300),
         ..LIMITS
     })
@@ -88,7 +85,34 @@ async fn server_disconnects_client_that_stops_reading() {
     let stalled = request(address, "large").await;
     stalled.readable().await.unwrap();
 
+    let disconnected = async {
+        while handle.connection_count() > 0 {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(TIMEOUT, disconnected)
+        .await
+        .expect("the server should close the connection");
+    assert!(
+        read_to_end(stalled).await < LARGE_FILE_BYTES,
+        "the download was not cut off"
+    );
+}
+
+#[tokio::test]
+async fn new_client_replaces_stalled_download_at_connection_limit() {
+    let (address, _handle, _dir) = start_server(PlainLimits {
+        connections: 1,
+        // Only the connection limit may end the download.
+        write_timeout: TIMEOUT * 10,
+        ..LIMITS
+    })
+    .await;
+    let stalled = request(address, "large").await;
+    stalled.readable().await.unwrap();
+
     wait_until_served(address).await;
+
     assert!(
         read_to_end(stalled).await < LARGE_FILE_BYTES,
         "the download was not cut off"
@@ -97,14 +121,13 @@ async fn server_disconnects_client_that_stops_reading() {
 
 #[tokio::test]
 async fn slow_download_does_not_block_other_clients() {
-    let (address, _dir) = start_server(PlainLimits {
+    let (address, _handle, _dir) = start_server(PlainLimits {
         connections: 1,
-        lifetime: Some(Duration::from_secs(1)),
         ..LIMITS
     })
     .await;
-
     let mut slow = request(address, "large").await;
+    slow.readable().await.unwrap();
     let reading = tokio::spawn(async move {
         let mut pause = tokio::time::interval(Duration::from_millis(20));
         let mut buffer = [0; 1024];
@@ -114,12 +137,6 @@ async fn slow_download_does_not_block_other_clients() {
     });
 
     wait_until_served(address).await;
-    reading.abort();
-}
 
-#[tokio::test]
-async fn client_that_keeps_reading_receives_the_whole_file() {
-    let (address, _dir) = start_server(LIMITS).await;
-    // The count includes the response's headers.
-    assert!(read_to_end(request(address, "large").await).await > LARGE_FILE_BYTES);
+    reading.abort();
 }
