@@ -388,10 +388,22 @@ fn empty_volumes_do_not_start_despite_misleading_signs_of_a_voter() {
         print_case(case);
         let world = network.world().after(&[fault]).after(&[Wipe(All), fault]);
         assert!(world.active_nodes().all(|node| !world.is_closing_ledgers(node)));
+    }
+}
 
-        // Even if one volume survives the same fault, the three wiped volumes stay empty.
-        let world = Running(4, Generated).world().after(&[fault]).after(&[Wipe(AllButLast)]);
-        assert!(world.instances[..3].iter().all(|instance| instance.tip() == GENESIS));
+#[test]
+fn wiped_volumes_stay_empty_beside_one_survivor_despite_misleading_signs() {
+    for (case, network, fault, wiped_count) in [
+        ("machine is lost", Running(4, Generated), LoseMachines(Last), 3),
+        ("operator's clock is ahead", Running(4, Generated), SkewClock, 3),
+        ("hostile tenant votes", WithTenant(Written), AddTenant, 2),
+    ] {
+        print_case(case);
+
+        let world = network.world().after(&[fault]).after(&[Wipe(AllButLast)]);
+
+        let wiped = &world.instances[..wiped_count];
+        assert!(wiped.iter().all(|instance| instance.tip() == GENESIS));
     }
 }
 

@@ -23,10 +23,11 @@ fn run(env: &TestEnv, command: &[&str]) -> String {
 fn assert_commands_work(env: &TestEnv, validator: &str) {
     assert!(run(env, &["peers"]).contains(validator));
     assert!(run(env, &["peers", "-o", "json"]).contains(validator));
-    assert!(
-        !run(env, &["peers", "quorum"]).contains("set of 0"),
-        "an empty quorum set"
-    );
+
+    let quorum_table = run(env, &["peers", "quorum"]);
+    assert!(quorum_table.contains(validator), "{quorum_table}");
+    assert!(!quorum_table.contains(" of 0"), "a quorum set is empty: {quorum_table}");
+
     let config: toml::Table = run(env, &["config", validator]).parse().expect("TOML");
     assert!(config.contains_key("QUORUM_SET") || config.contains_key("VALIDATORS"));
     assert!(run(env, &["restart", validator]).contains("restarts once"));
