@@ -140,3 +140,10 @@ async fn slow_download_does_not_block_other_clients() {
 
     reading.abort();
 }
+
+#[tokio::test]
+async fn client_that_keeps_reading_receives_the_whole_file() {
+    let (address, _handle, _dir) = start_server(LIMITS).await;
+    // The count includes the response's headers.
+    assert!(read_to_end(request(address, "large").await).await > LARGE_FILE_BYTES);
+}
