@@ -88,11 +88,19 @@ groups:
             {{- range printf "topk(5, count by (file) (stellar_health_backup_damaged{namespace=%q}))" $labels.namespace | query }}
             Missing or damaged: {{ .Labels.file }}{{ end }}
           runbook_url: docs/operations.md#stellarbackupstale
+      - alert: StellarPvcDeleted
+        # No delay: the data is lost as soon as the pod stops.
+        expr: max by (namespace) (max_over_time(stellar_operator_nodes{reason="PvcDeleted"}[2m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A PVC of a node in {{ $labels.namespace }} is being deleted."
+          description: The data is lost when the pod stops. Set the PersistentVolume's reclaim policy to Retain now.
+          runbook_url: docs/operations.md#stellarpvcdeleted
       - alert: StellarStorageUnhealthy
         # This also covers local paths and emptyDirs, which have no kubelet metrics. The 2m range spans container restarts.
         expr: >-
-          max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason!~".*Low"}[2m])) > 0
-          or max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="Connected", reason="PvcDeleted"}[2m])) > 0
+          max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason!~".*Low|PvcDeleted"}[2m])) > 0
           or (max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason=~".*Low"}[2m])) > 0
           unless on (namespace) ALERTS{alertname=~"StellarVolumeFills|StellarVolumeRunsOutOfInodes"})
         for: 5m

@@ -702,6 +702,7 @@ tests:
       - { series: 'stellar_operator_nodes{namespace="a", node_type="Validator", condition="StorageHealthy", status="False", reason="BytesLow"}', values: "2x10" }
       - { series: 'stellar_operator_nodes{namespace="b", node_type="Validator", condition="StorageHealthy", status="False", reason="DataCorrupt"}', values: "1 1 stale 1 1 stale 1x5" }
       - { series: 'stellar_operator_nodes{namespace="f", node_type="StatefulSet", condition="Connected", status="False", reason="PvcDeleted"}', values: "1x10" }
+      - { series: 'stellar_operator_nodes{namespace="g", node_type="Validator", condition="StorageHealthy", status="False", reason="PvcDeleted"}', values: "4x10" }
       - { series: 'stellar_operator_nodes{namespace="c", node_type="Horizon", condition="ProtocolSupported", status="False", reason="ReleaseTooOld"}', values: "1x10" }
       - { series: 'stellar_operator_nodes{namespace="d", node_type="Validator", condition="BackupCurrent", status="False", reason="BackupStale"}', values: "4x10" }
       - { series: 'stellar_operator_nodes{namespace="e", node_type="Validator", condition="BackupCurrent", status="False", reason="BackupDamaged"}', values: "2x10" }
@@ -722,6 +723,19 @@ tests:
               summary: "Validators in e whose backup is behind or damaged (BackupDamaged): 2."
               description: "A restore would lose the ledgers after status.backup.ledger. See the BackupCurrent condition for the cause. Missing or damaged: bucket/a.gz"
               runbook_url: docs/operations.md#stellarbackupstale
+      - eval_time: 0m
+        alertname: StellarPvcDeleted
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: f }
+            exp_annotations:
+              summary: A PVC of a node in f is being deleted.
+              description: The data is lost when the pod stops. Set the PersistentVolume's reclaim policy to Retain now.
+              runbook_url: docs/operations.md#stellarpvcdeleted
+          - exp_labels: { severity: critical, namespace: g }
+            exp_annotations:
+              summary: A PVC of a node in g is being deleted.
+              description: The data is lost when the pod stops. Set the PersistentVolume's reclaim policy to Retain now.
+              runbook_url: docs/operations.md#stellarpvcdeleted
       - { eval_time: 4m, alertname: StellarStorageUnhealthy, exp_alerts: [] }
       - { eval_time: 4m, alertname: StellarReleaseTooOld, exp_alerts: [] }
       - eval_time: 6m
@@ -730,11 +744,6 @@ tests:
           - exp_labels: { severity: warning, namespace: a, reason: BytesLow }
             exp_annotations:
               summary: "Nodes in a whose volume needs attention (BytesLow): 2."
-              description: See each node's StorageHealthy condition, or `stellar-operator peers`, for the problem and its fix.
-              runbook_url: docs/operations.md#stellarstorageunhealthy
-          - exp_labels: { severity: warning, namespace: f, reason: PvcDeleted }
-            exp_annotations:
-              summary: "Nodes in f whose volume needs attention (PvcDeleted): 1."
               description: See each node's StorageHealthy condition, or `stellar-operator peers`, for the problem and its fix.
               runbook_url: docs/operations.md#stellarstorageunhealthy
           - exp_labels: { severity: warning, namespace: b, reason: DataCorrupt }
