@@ -242,6 +242,9 @@ pub const KEPT: [(&str, &str); 2] = [
     ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
     ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
 ];
+/// Annotation of the operator's ConfigMaps: keeps Stakater's Reloader from restarting the pods that use them. Each new pod
+/// changes the peer list, so those restarts would never end.
+pub(crate) const RELOADER_IGNORE: &str = "reloader.stakater.com/ignore";
 /// Annotation of a pod: the default container for `kubectl logs` and `kubectl exec`.
 pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 /// Annotation of a pod: the volumes that may be lost when the cluster autoscaler removes its machine.

@@ -104,7 +104,10 @@ async fn create_list(
     operator_labels: &Value,
     settings: Option<&str>,
 ) -> Result<(), ApplyError> {
-    let annotations = settings.map(|settings| json!({ labels::SETTINGS: settings }));
+    let mut annotations = resources::config_map_annotations();
+    if let Some(settings) = settings {
+        annotations[labels::SETTINGS] = json!(settings);
+    }
     let object: ConfigMap = serde_json::from_value(json!({
         "metadata": { "name": write.id.name, "labels": operator_labels, "annotations": annotations },
         "data": write.data,
@@ -126,7 +129,11 @@ async fn merge_list_data(
         data.insert(key.clone(), Value::String(text.clone()));
     }
     let patch = json!({
-        "metadata": { "resourceVersion": seen.resource_version, "labels": operator_labels },
+        "metadata": {
+            "resourceVersion": seen.resource_version,
+            "labels": operator_labels,
+            "annotations": resources::config_map_annotations(),
+        },
         "data": data,
         "binaryData": null,
     });
@@ -159,13 +166,12 @@ async fn replace_list_data(
     Ok(())
 }
 
-/// Publishes the operator's settings as an annotation on a peer list.
+/// Writes the annotations of a peer list, one of which publishes the operator's settings.
 pub async fn settings(client: &Client, id: &ListId, seen: &PublishedList, settings: &str) -> Result<(), ApplyError> {
     let api: Api<ConfigMap> = Api::namespaced(client.clone(), &id.namespace);
-    let patch = json!({ "metadata": {
-        "resourceVersion": seen.resource_version,
-        "annotations": { labels::SETTINGS: settings },
-    } });
+    let mut annotations = resources::config_map_annotations();
+    annotations[labels::SETTINGS] = json!(settings);
+    let patch = json!({ "metadata": { "resourceVersion": seen.resource_version, "annotations": annotations } });
     deadline(api.patch_metadata(&id.name, &patch_params(labels::MANAGER), &Patch::Merge(&patch))).await?;
     Ok(())
 }

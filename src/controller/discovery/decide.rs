@@ -60,6 +60,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         consumers: _,
         strict_budgets: _,
         user_managed_budgets: _,
+        unannotated_lists: _,
         rollouts: _,
         quorum_reports: _,
         holder_ledgers: _,

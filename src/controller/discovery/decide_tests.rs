@@ -10,6 +10,7 @@ use super::decide::{RecordWrite, decide, lists_with_outdated_settings};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{AssumedLoad, Cause, LastRestart, Slot, SlotLease, Snapshot, Validator};
 use crate::controller::model::template::Drift;
+use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::progress::is_triggered;
 use crate::controller::samples::{
     at, list_id, member, pod_mut, published_list, slot, snapshot, with_list, workload_mut,
@@ -332,7 +333,8 @@ fn settings_are_published_on_managed_lists_where_they_are_outdated() {
     ] {
         let plan = decide(&snapshot, &Options::default());
 
-        let outdated = lists_with_outdated_settings(&snapshot, &plan, "current");
+        let observed = Observed::with_sidecars(snapshot);
+        let outdated = lists_with_outdated_settings(&observed, &plan, "current");
         assert_eq!(outdated.len(), expected_lists, "{case}");
     }
 }

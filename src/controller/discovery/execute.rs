@@ -115,7 +115,7 @@ impl Execution<'_> {
             tracing::debug!(lists = self.observed.snapshot.lists.len(), "peers unchanged");
         }
 
-        let settings_writes = lists_with_outdated_settings(&self.observed.snapshot, plan, &self.executor.settings)
+        let settings_writes = lists_with_outdated_settings(self.observed, plan, &self.executor.settings)
             .into_iter()
             .map(|(id, list)| self.publish_settings(id, list));
         let records_timeout = tokio::time::sleep(RECORDS_TIMEOUT).boxed();

@@ -29,6 +29,7 @@ use crate::controller::model::starts::{LedgerProgress, LiveLedgers, StartState};
 use crate::controller::model::upgrade_votes::NodeVersion;
 use crate::controller::model::user_managed::UserManagedNode;
 use crate::controller::model::volumes::Volumes;
+use crate::controller::resources::has_config_map_annotations;
 use crate::crd::RecoveryStatus;
 use crate::labels;
 use crate::peers::NodeId;
@@ -54,6 +55,8 @@ pub struct Observed {
     pub(crate) strict_budgets: BTreeMap<ListId, u32>,
     /// The `minAvailable` of each disruption budget that covers user-managed pods.
     pub(crate) user_managed_budgets: BTreeMap<ListId, u32>,
+    /// The UIDs of the peer lists that lack an annotation that all of the operator's ConfigMaps should have.
+    pub(crate) unannotated_lists: BTreeSet<String>,
     /// The rollout record in each network's Lease, by the network's short hash. `None` if the record is damaged, or if
     /// the Lease is from an earlier release.
     pub(crate) rollouts: BTreeMap<String, Option<RolloutRecord>>,
@@ -94,6 +97,7 @@ impl Observed {
             node_versions: Vec::new(),
             strict_budgets: BTreeMap::new(),
             user_managed_budgets: BTreeMap::new(),
+            unannotated_lists: BTreeSet::new(),
             rollouts: BTreeMap::new(),
             quorum_reports: None,
             holder_ledgers: None,
@@ -149,7 +153,10 @@ impl Observed {
             Some((network.clone(), convert::rollout_record(lease)))
         });
 
+        let unannotated_lists = objects.lists.iter().filter(|list| !has_config_map_annotations(list));
+
         let mut observed = Self {
+            unannotated_lists: unannotated_lists.filter_map(|list| list.uid()).collect(),
             rollouts: rollouts.collect(),
             consumers: consumers::find(nodes, &objects.pods),
             node_versions: votes::node_versions(nodes, &objects.pods),
@@ -272,6 +279,7 @@ impl Observed {
             lost_machines: newer.lost_machines,
             consumer_pods: newer.consumer_pods,
             consumers_to_diagnose: newer.consumers_to_diagnose,
+            unannotated_lists: newer.unannotated_lists,
             rollouts: newer.rollouts,
             quorum_reports: self.quorum_reports.clone(),
             holder_ledgers: self.holder_ledgers.clone(),

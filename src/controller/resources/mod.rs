@@ -26,6 +26,7 @@ mod volume_name;
 
 pub(crate) use budgets::{disruption_budget_for_pods, strict_disruption_budget, user_managed_disruption_budget};
 pub use compute::request_defaults;
+pub(crate) use config_map::{config_map_annotations, has_config_map_annotations};
 pub use hash::quorum_hash;
 pub(crate) use hash::{hash_spec, hash_without_quorum};
 use k8s_openapi::api::apps::v1::StatefulSet;

@@ -1,10 +1,11 @@
-//! Selects the peer lists whose settings annotation needs an update.
+//! Selects the peer lists whose annotations need an update.
 //!
 //! The operator publishes its options and its own namespace on the valid peer lists that it manages (`ours`).
 
 use crate::controller::discovery::plan::Plan;
 use crate::controller::model::published_settings::PublishedSettings;
-use crate::controller::model::snapshot::{ListId, PublishedList, Snapshot};
+use crate::controller::model::snapshot::{ListId, PublishedList};
+use crate::controller::observe::observed::Observed;
 
 impl Plan {
     fn changes_list(&self, id: &ListId) -> bool {
@@ -17,16 +18,17 @@ impl Plan {
 /// Lists that this plan changes are left for the next cycle. Settings published by an operator in another namespace
 /// are kept, because two operators that watch the same list would otherwise overwrite each other forever.
 pub(crate) fn lists_with_outdated_settings<'a>(
-    snapshot: &'a Snapshot,
+    observed: &'a Observed,
     plan: &Plan,
     settings: &str,
 ) -> Vec<(&'a ListId, &'a PublishedList)> {
     let local_operator = operator_namespace(settings);
 
     let mut outdated = Vec::new();
-    for (id, list) in &snapshot.lists {
+    for (id, list) in &observed.snapshot.lists {
         let is_valid_operator_list = list.is_managed() && list.list.is_some();
-        if !is_valid_operator_list || list.settings.as_deref() == Some(settings) {
+        let is_current = list.settings.as_deref() == Some(settings) && !observed.unannotated_lists.contains(&list.uid);
+        if !is_valid_operator_list || is_current {
             continue;
         }
 

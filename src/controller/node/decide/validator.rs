@@ -11,7 +11,7 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
 use kube::runtime::controller::Action;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Decision, RETRY, Settings};
 use crate::controller::model::quorum::{declared_key, is_suspended_but_needed};
@@ -25,7 +25,7 @@ use crate::controller::resources::{self, BuildError, Obstacle, ValidatorObjects}
 use crate::controller::status::node::{in_use, invalid, name_conflict, not_ours};
 use crate::controller::status::validator::{Running, ready_replicas};
 use crate::crd::{Network, StellarNode};
-use crate::kubernetes::stored::runs;
+use crate::kubernetes::stored::{is_ours, runs};
 use crate::labels;
 
 /// The delay before checking again whether another validator has stopped using this validator's seed or database.
@@ -176,6 +176,8 @@ fn add_updates(
     let step = WorkloadStep::new(stateful_set, desired);
     if step.may_update_config {
         writes.extend(ensure(stored.config_map.as_ref(), &objects.config_map)?);
+    } else {
+        writes.extend(annotate_config_map(stored));
     }
     writes.extend(update_stateful_set(
         node,
@@ -188,6 +190,17 @@ fn add_updates(
     writes.extend(update_pvc(node, objects, stored, stateful_set)?);
 
     Ok(())
+}
+
+/// Returns the write that adds the operator's annotations to a ConfigMap whose data has to wait for a restart slot.
+fn annotate_config_map(stored: &Stored) -> Option<Write> {
+    let config_map = stored.config_map.as_ref()?;
+    if !is_ours(config_map.labels()) || resources::has_config_map_annotations(config_map) {
+        return None;
+    }
+
+    let metadata = json!({ "annotations": resources::config_map_annotations() });
+    Some(Write::metadata(metadata, labels::MANAGER, config_map))
 }
 
 /// Returns the write for an existing StatefulSet, if any.

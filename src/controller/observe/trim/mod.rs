@@ -393,7 +393,11 @@ impl Cached for ConfigMap {
     const DEPENDS_ON_NODES: bool = true;
 
     fn trim(&mut self) {
+        let reloader_setting = self.annotations_mut().remove_entry(labels::RELOADER_IGNORE);
         trim_metadata(&mut self.metadata);
+        self.annotations_mut()
+            .extend(reloader_setting.filter(|(_, value)| value.len() <= MAX_ANNOTATION_LEN));
+
         self.metadata.owner_references = None;
         self.binary_data = None;
     }

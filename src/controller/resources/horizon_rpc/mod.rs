@@ -223,10 +223,13 @@ impl<'a> ConsumerInput<'a> {
     }
 
     fn config_map(&self, captive_core: &str) -> Value {
+        let mut metadata = self.metadata(&labels::config_map_name(&self.name));
+        metadata["annotations"] = super::config_map_annotations();
+
         json!({
             "apiVersion": "v1",
             "kind": "ConfigMap",
-            "metadata": self.metadata(&labels::config_map_name(&self.name)),
+            "metadata": metadata,
             "data": { labels::CAPTIVE_CORE_KEY: captive_core },
         })
     }

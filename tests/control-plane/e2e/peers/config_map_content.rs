@@ -1,7 +1,7 @@
-//! For three validators the ConfigMap holds their three addresses in each of its formats.
+//! The peer list has the validators' addresses in each of its formats, and Reloader ignores all ConfigMaps.
 
 use serde_json::{Value, json};
-use test_kit::{Options, THREE, TestEnv, Validators};
+use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn config_map_has_the_current_addresses_in_each_format() {
@@ -42,4 +42,38 @@ async fn config_map_has_the_current_addresses_in_each_format() {
         !all_data.contains("SECRET") && !all_data.contains("SEED"),
         "addresses only: {all_data}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_and_existing_config_maps_tell_reloader_to_ignore_them() {
+    const IGNORE: &str = "reloader.stakater.com/ignore";
+    const CONFIG_MAPS: [&str; 3] = ["stellar-peers", "validator-1-config", "validator-2-config"];
+    let env = TestEnv::start("reloader", Options::default()).await;
+    env.create_stable_network(&Validators::new(2), 2).await;
+    let is_ignored = |name: &str| {
+        let config_map = env.get(&format!("configmap/{name}")).expect("the ConfigMap");
+        config_map["metadata"]["annotations"][IGNORE] == "true"
+    };
+    assert!(CONFIG_MAPS.into_iter().all(is_ignored));
+    let outages = env.recorder().history().outage_counts();
+
+    // The data of this validator's ConfigMap must now wait for a restart slot.
+    let pending_change = json!({
+        "metadata": { "annotations": { "stellar.org/pause-restarts": "true" } },
+        "spec": { "podAnnotations": { "example.org/build": "2" } },
+    });
+    let patch = pending_change.to_string();
+    env.kubectl(&["patch", "stellarnode/validator-2", "--type=merge", "-p", &patch])
+        .expect_success("the change");
+    // Earlier releases wrote no such annotation.
+    for name in CONFIG_MAPS {
+        env.kubectl(&["annotate", "configmap", name, &format!("{IGNORE}-")])
+            .expect_success("the removal");
+    }
+
+    wait_for("the annotations", DEFAULT_TIMEOUT, async || {
+        CONFIG_MAPS.into_iter().all(is_ignored).then_some(())
+    })
+    .await;
+    assert_eq!(env.recorder().history().outage_counts(), outages);
 }
