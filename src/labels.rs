@@ -134,6 +134,11 @@ pub const PAUSE_RESTARTS: &str = "stellar.org/pause-restarts";
 pub const RESTART: &str = "stellar.org/restart";
 /// Annotation of a StatefulSet (metadata): the fields that another program changed, see `Drift`.
 pub const DRIFTED: &str = "stellar.org/drifted";
+/// Annotation of a StatefulSet (metadata): another program's edit of the pod template, which waits for a restart slot.
+/// Removing the annotation discards the edit.
+pub(crate) const WAITING_EDIT: &str = "stellar.org/waiting-edit";
+/// Annotation of a validator's pod template: the ID of the last [`WAITING_EDIT`] that the operator applied.
+pub(crate) const APPLIED_EDIT: &str = "stellar.org/applied-edit";
 /// Annotation of a network's restart Lease: the validators that hold a restart slot, see `Slot`.
 pub const SLOTS: &str = "stellar.org/turns";
 /// Annotation of a network's restart Lease: when each namespace last had a restart slot, see `SlotLease`.
@@ -232,6 +237,8 @@ pub(crate) fn is_operator_annotation(name: &str) -> bool {
             REPLACE,
             RESTART_SEEN,
             LABELLED,
+            WAITING_EDIT,
+            APPLIED_EDIT,
         ]
         .contains(&name)
 }
@@ -356,6 +363,8 @@ pub const MANAGER: &str = "stellar-operator";
 pub const MANAGER_REPLICAS: &str = "stellar-operator-replicas";
 /// Field manager of restarts that reload the peer list, and of the [`MEMBER`] record.
 pub const MANAGER_ROLLOUT: &str = "stellar-operator-rollout";
+/// Field manager of the edits by other programs that have waited for a restart slot.
+pub(crate) const MANAGER_EDITS: &str = "stellar-operator-edits";
 /// Field manager of discovery's part of a StellarNode's status.
 pub const MANAGER_PEERS_STATUS: &str = "stellar-operator-peers-status";
 /// Field manager of the controller's part of a StellarNode's status.

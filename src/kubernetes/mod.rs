@@ -15,4 +15,5 @@ pub(crate) mod mock;
 pub mod names;
 pub(crate) mod quantity;
 pub mod stored;
+pub(crate) mod template_edit;
 pub mod watched;

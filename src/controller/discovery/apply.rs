@@ -10,6 +10,7 @@
 //! Several functions have released names that only say what they write, such as [`record`], [`list`] and [`slots`].
 //! A validator's `workload` is its StatefulSet.
 
+mod inspection;
 mod pod_annotations;
 pub(crate) mod quorum_set_restart;
 mod user_managed;
@@ -20,7 +21,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{Patch, PatchParams, Preconditions};
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -38,7 +39,9 @@ use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::resources::{self, BuildSettings};
 use crate::controller::rollout::plan::PlannedSlots;
 use crate::kubernetes::api::{apply_params, create_params, deadline, delete_params_for_uid, patch_params};
+use crate::kubernetes::template_edit;
 use crate::labels;
+pub(super) use inspection::stop_for_inspection;
 pub(super) use pod_annotations::{annotate_pod, remind_pod, write_start_permit};
 pub(super) use user_managed::patch_user_managed;
 
@@ -380,19 +383,63 @@ pub(crate) async fn roll_out(
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
     let stored = deadline(api.get(&workload.name)).await?;
 
-    let desired_template_id = template::wanted(node.base, &node.spec_hash(), Some(&stored));
+    let desired_template_id = template::desired_identity(node.base, &node.spec_hash(), Some(&stored));
     let granted_template_id = slot.spec_hash.as_ref();
     if granted_template_id != Some(&desired_template_id) {
         return Err(ApplyError::Outdated);
     }
 
     let new_volume_name = None;
-    apply_template(client, workload, &stored, node, new_volume_name, settings).await
+    let holder = slot_holder(snapshot, slot)?;
+    apply_pending_change(client, holder, &stored, node, new_volume_name, settings).await
+}
+
+/// Applies the validator's waiting edit if that is its next change, and otherwise the template from its spec.
+///
+/// A new `volume_name` in the pod template makes the next pod report its ledger before it starts.
+async fn apply_pending_change(
+    client: &Client,
+    validator: &Validator,
+    stored: &StatefulSet,
+    node: Node<'_>,
+    volume_name: Option<&str>,
+    settings: &BuildSettings,
+) -> Result<(), ApplyError> {
+    let workload = validator.workload.as_ref().ok_or(ApplyError::Outdated)?;
+    if template::next_edit(validator).is_none() {
+        return apply_template(client, workload, stored, node, volume_name, settings).await;
+    }
+
+    // The whole template is written back, so it is read again, with the fields that `StatefulSet` does not know.
+    let resource = ApiResource::erase::<StatefulSet>(&());
+    let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &validator.id.namespace, &resource);
+    let stored = json!(deadline(api.get(&workload.name)).await?);
+
+    let patch: Patch<()> = Patch::Json(edit_patch(&stored, workload, volume_name)?);
+    deadline(api.patch(&workload.name, &patch_params(labels::MANAGER_EDITS), &patch)).await?;
+    Ok(())
+}
+
+/// Builds the patch that moves the waiting edit from its annotation into the pod template.
+pub(crate) fn edit_patch(
+    stored: &Value,
+    workload: &Workload,
+    volume_name: Option<&str>,
+) -> Result<json_patch::Patch, ApplyError> {
+    let mut template = template_edit::edited_template(stored).ok_or(ApplyError::Outdated)?;
+    if let Some(volume_name) = volume_name {
+        template["metadata"]["annotations"][labels::VOLUME] = json!(volume_name);
+    }
+
+    let annotation = format!("/metadata/annotations/{}", labels::WAITING_EDIT.replace('/', "~1"));
+    Ok(serde_json::from_value(json!([
+        { "op": "replace", "path": "/metadata/resourceVersion", "value": workload.resource_version },
+        { "op": "remove", "path": annotation },
+        { "op": "replace", "path": "/spec/template", "value": template },
+    ]))?)
 }
 
 /// Applies the ConfigMap with stellar-core's config and the StatefulSet, both built from the node's spec.
-///
-/// A new `volume_name` in the pod template makes the next pod report its ledger before it starts.
 async fn apply_template(
     client: &Client,
     workload: &Workload,
@@ -430,55 +477,6 @@ async fn apply_template(
     let config_maps = Api::namespaced(client.clone(), namespace);
     ensure_config_map(&config_maps, &objects.config_map).await?;
     apply_object_with(&api, &objects.stateful_set, &params, Some(&preconditions)).await
-}
-
-/// Takes the next step to replace a non-voting pod with a pod that reports its ledger for a comparison.
-///
-/// The first step writes the pod template. The second deletes the old pod, because Kubernetes may not replace a pod
-/// that is not Ready. Returns `true` if this call wrote the template, and fails with a conflict if the pod or the spec
-/// changed since the snapshot.
-pub(super) async fn stop_for_inspection(
-    client: &Client,
-    validator: &Validator,
-    node: Node<'_>,
-    volume_name: &str,
-    settings: &BuildSettings,
-) -> Result<bool, ApplyError> {
-    let namespace = &validator.id.namespace;
-    let workload = validator.workload.as_ref().ok_or(ApplyError::Outdated)?;
-    let pod = validator.pod.as_ref().ok_or(ApplyError::Outdated)?;
-
-    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    // The plan assumes that the pod is not voting. A pod that has changed since may have become Ready.
-    let is_pod_unchanged = deadline(pods.get_metadata_opt(&pod.name))
-        .await?
-        .is_some_and(|current| current.metadata.resource_version.as_ref() == Some(&pod.resource_version));
-    let stateful_sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
-    let stored = deadline(stateful_sets.get(&workload.name)).await?;
-    if !is_pod_unchanged {
-        return Err(ApplyError::Outdated);
-    }
-
-    // Despite its name, `validator.spec_hash` identifies a whole template: the spec, plus any restart request.
-    let desired_template_id = template::wanted(node.base, &node.spec_hash(), Some(&stored));
-    if validator.spec_hash != Some(desired_template_id) {
-        return Err(ApplyError::Outdated);
-    }
-
-    let is_template_applied = resources::stored_volume_name(&stored).unwrap_or_default() == volume_name
-        && template::of_stored(&stored) == validator.spec_hash;
-    if !is_template_applied {
-        apply_template(client, workload, &stored, node, Some(volume_name), settings).await?;
-        return Ok(true);
-    }
-
-    // `is_outdated` relies on the snapshot's copy of the StatefulSet, so that copy must be current. With a manual
-    // update strategy such as `OnDelete`, the deletion is left to the user.
-    let is_workload_unchanged = stored.metadata.resource_version.as_ref() == Some(&workload.resource_version);
-    if is_workload_unchanged && workload.is_outdated(pod) && !workload.has_manual_update_strategy() {
-        delete_pod(client, namespace, &pod.name, &pod.uid, &pod.resource_version).await?;
-    }
-    Ok(false)
 }
 
 /// Deletes a pod that Kubernetes would not replace, with its normal grace period.

@@ -148,6 +148,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         consumers,
         volumes,
         options,
+        changes: &gate.pending_changes(&needs),
     };
     let mut recovery = recovery::plan(input, &groups);
     // `recovery.compared` has the groups whose volumes have been compared, which allows their generated set to shrink.

@@ -14,7 +14,7 @@ use super::ledger_condition::LedgerCondition;
 use super::organisation::{MaintenancePoll, OrgMembership};
 use super::problems::DiagnosticsTarget;
 use super::quorum_report::Veto;
-use super::rollout::PendingUpdate;
+use super::rollout::{PendingUpdate, SetChange};
 use super::snapshot::{Cause, Validator};
 use super::starts::{ComparisonRequest, LedgerProgress, StartState};
 use super::upgrade_votes::UpgradeInputs;
@@ -64,6 +64,8 @@ pub(crate) struct Details {
     pub(crate) veto: Option<Arc<Veto>>,
     /// Set if the pod template of a StellarNode was built from an older spec.
     pub(crate) pending_update: Option<Arc<PendingUpdate>>,
+    /// Whether another program's edit of a StellarNode's pod template is waiting for a restart slot.
+    pub(crate) has_waiting_edit: bool,
     /// The [`SOFTWARE_HASH`](crate::labels::SOFTWARE_HASH) of the stored pod template. Older operators wrote none.
     pub(crate) software_hash: Option<Arc<str>>,
     /// The `homeDomain` in a StellarNode's spec.
@@ -104,7 +106,7 @@ impl Details {
     pub(crate) fn loads_quorum_set_first(&self) -> bool {
         self.pending_update
             .as_ref()
-            .is_some_and(|update| update.changes_generated_set && update.changes_software())
+            .is_some_and(|update| update.set_change == SetChange::Generated && update.changes_software())
     }
 
     /// Returns `true` if a restart for `cause` loads the new generated set, and leaves the spec change for later. Such

@@ -125,6 +125,12 @@ impl Validator {
         !self.suspended && !self.deleting && self.workload.as_ref().is_none_or(|workload| workload.replicas > 0)
     }
 
+    /// Returns `true` if a valid spec change, a requested restart or another program's edit has yet to be applied.
+    pub(crate) fn has_pending_change(&self) -> bool {
+        let workload = self.workload.as_ref();
+        self.spec_hash.is_some() && workload.is_some_and(|workload| workload.spec_hash != self.spec_hash)
+    }
+
     /// Returns when a change was last requested, either by an edit of the node or by a newly generated quorum set.
     pub fn asked(&self) -> Option<Timestamp> {
         let generated_set = self

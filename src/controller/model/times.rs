@@ -15,6 +15,9 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(60);
 /// few seconds later.
 pub(crate) const BLOCKED_POD_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The longest wait for which a status offers no override.
+pub(crate) const MAX_BRIEF_WAIT: Duration = Duration::from_secs(90);
+
 /// Returns `true` if at least `span` has passed since `start`.
 pub fn is_past(start: Timestamp, span: Duration, now: Timestamp) -> bool {
     now.duration_since(start) >= SignedDuration::try_from(span).unwrap_or(SignedDuration::MAX)

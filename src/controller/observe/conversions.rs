@@ -17,6 +17,7 @@ use crate::controller::exclusivity::seeds::seeds_of;
 use crate::controller::model::node::Node;
 use crate::controller::model::roster::Record;
 use crate::controller::model::snapshot::SharedList;
+use crate::controller::model::template;
 use crate::core_config::QuorumSet;
 use crate::crd::{GroupQuorum, GuardedNode, Network, NodeType, SeedSource, StellarNode};
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -155,6 +156,7 @@ impl Converted {
 
         let mut details = details::for_validator(node, &validator.network, cached, pod);
         details.pending_update = stateful_set.and_then(|set| details::pending_update(full_node, &spec_hash, set));
+        details.has_waiting_edit = stateful_set.and_then(template::waiting_edit).is_some();
         details.software_hash = stateful_set.and_then(details::software_hash);
         details.hang_restart = stateful_set.and_then(details::hang_restart);
         votes::mark_outdated_if_unable_to_vote(&mut validator, &details.upgrades, stateful_set);

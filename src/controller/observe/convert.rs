@@ -68,6 +68,7 @@ pub(crate) fn to_validator(
 
     let workload = stateful_set.map(|set| Workload {
         convertible: resources::is_convertible(set, node),
+        spec_hash: template::stored_identity(set),
         ..convert_workload(set, &id)
     });
 
@@ -144,7 +145,7 @@ pub(crate) fn last_modified(node: &StellarNode) -> Option<Timestamp> {
         .max()
 }
 
-/// Returns the ID of the pod template that the validator should have: `spec_hash` plus any restart request.
+/// Returns the ID of the pod template that the validator should have: `spec_hash` plus any restart request and edit.
 ///
 /// Returns `None` for a new spec that is invalid, so that the validator takes no restart slot and its pod keeps
 /// running. A spec from which the StatefulSet was already built is not checked again.
@@ -154,7 +155,7 @@ fn desired_template_id(node: Node<'_>, spec_hash: &str, stored: Option<&Stateful
         return None;
     }
 
-    Some(template::wanted(node.base, spec_hash, stored))
+    Some(template::desired_identity(node.base, spec_hash, stored))
 }
 
 /// Reads the copy (*mirror*) of a validator's membership record from its status. The original is on the StatefulSet.

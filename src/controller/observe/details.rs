@@ -13,11 +13,12 @@ use super::{organisations, problems, starts, votes};
 use crate::controller::model::hang::HangRestart;
 use crate::controller::model::ledger_condition::LedgerCondition;
 use crate::controller::model::node::Node;
+use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::quorum_report::Veto;
-use crate::controller::model::rollout::PendingUpdate;
+use crate::controller::model::rollout::{PendingUpdate, SetChange};
 use crate::controller::model::roster::{Details, PollResults, VolumeState};
 use crate::controller::model::starts::ComparisonRequest;
-use crate::controller::resources::{generated_set, hash_without_quorum};
+use crate::controller::resources::{generated_set, hash_without_quorum, quorum_hash};
 use crate::crd::{Network, StellarNode, StorageConfig, StorageMode};
 use crate::kubernetes::stored::built_from;
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -46,6 +47,7 @@ pub(super) fn for_validator(
         restart_anyway: node.annotations().get(labels::RESTART_ANYWAY).cloned(),
         veto: veto(pod),
         pending_update: None,
+        has_waiting_edit: false,
         software_hash: None,
         home_domain: config.and_then(|config| config.home_domain.as_deref()).map(Arc::from),
         hang_restart: None,
@@ -86,12 +88,25 @@ pub(super) fn pending_update(node: Node<'_>, spec_hash: &str, stored: &StatefulS
         return None;
     }
 
-    let template = stored.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     Some(Arc::new(PendingUpdate {
         from: stored.template_annotation(labels::SPEC_HASH_WITHOUT_QUORUM).cloned(),
         to: hash_without_quorum(&node.base.spec, node.added),
-        changes_generated_set: generated_set::is_current(template, node.base) == Some(false),
+        set_change: set_change(node.base, stored),
     }))
+}
+
+fn set_change(node: &StellarNode, stored: &StatefulSet) -> SetChange {
+    let template = stored.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    let wants_generated_set = MadeQuorum::of(node).is_some();
+    let written_set_hash = stored.template_annotation(labels::QUORUM_SET);
+
+    match generated_set::is_current(template, node) {
+        Some(true) => SetChange::None,
+        Some(false) => SetChange::Generated,
+        None if wants_generated_set || generated_set::fingerprint_of_pod(template).is_some() => SetChange::Kind,
+        None if written_set_hash.is_some_and(|hash| *hash != quorum_hash(&node.spec)) => SetChange::Written,
+        None => SetChange::None,
+    }
 }
 
 pub(super) fn software_hash(stored: &StatefulSet) -> Option<Arc<str>> {

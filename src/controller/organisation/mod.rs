@@ -44,6 +44,7 @@ use super::model::organisation::{MaintenancePoll, OrgMembership};
 use super::model::roster::Roster;
 use super::model::severity::Severity;
 use super::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
+use super::model::times::MAX_BRIEF_WAIT;
 use crate::crd::OrganisationStatus;
 use crate::peers::NodeId;
 use crate::pod_messages::maintenance::Presence;
@@ -143,16 +144,17 @@ impl<'a> OrganisationGuard<'a> {
         }
 
         let spacing = self.spacing_for(cause);
-        let message = timing::wait_for_spacing(validator, &org.members, self.snapshot.now, spacing).or_else(|| {
+        let delay = timing::wait_for_spacing(validator, &org.members, self.snapshot.now, spacing).or_else(|| {
             let report = org.poll.report()?;
             timing::wait_for_window(validator, &org.members, report, spacing)
         })?;
 
+        // An override is not worth its risk if the wait ends soon, as it always does without spacing.
+        let is_brief = spacing == Spacing::NONE || delay.remaining.is_some_and(|time| time <= MAX_BRIEF_WAIT);
         Some(Blocker {
             severity: Severity::Waiting,
-            message,
-            // Without spacing, the next window comes so soon that an override is not worth the risk.
-            may_be_overridden: spacing != Spacing::NONE && !org.awaits_first_report(),
+            message: delay.message,
+            may_be_overridden: !is_brief && !org.awaits_first_report(),
         })
     }
 

@@ -6,6 +6,8 @@
 //!
 //! Both functions return a status message while the validator has to wait, and `None` once it may restart.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use super::members::OrgMember;
@@ -18,6 +20,12 @@ use crate::pod_messages::maintenance::MaintenanceReport;
 /// The time between ledgers that stellar-core aims for.
 const SECONDS_PER_LEDGER: u64 = 5;
 
+pub(super) struct Delay {
+    pub(super) message: String,
+    /// How long the wait will last, if that is known.
+    pub(super) remaining: Option<Duration>,
+}
+
 /// Waits for the validator's next [`window`] that satisfies `spacing`, based on its pod's report.
 ///
 /// This applies only if the validator is voting (its report has a ledger) and the report covers a remote member. Local
@@ -27,7 +35,7 @@ pub(super) fn wait_for_window(
     org_members: &[OrgMember<'_>],
     report: &MaintenanceReport,
     spacing: Spacing,
-) -> Option<String> {
+) -> Option<Delay> {
     let ledger = report.ledger?;
     if !org_members
         .iter()
@@ -36,9 +44,11 @@ pub(super) fn wait_for_window(
         return None;
     }
     let Some(key) = validator.public_key.as_deref() else {
-        return Some(
-            "waiting for the pod to report its public key, which determines when the validator may restart".to_owned(),
-        );
+        let message = "waiting for the pod to report its public key, which determines when the validator may restart";
+        return Some(Delay {
+            message: message.to_owned(),
+            remaining: None,
+        });
     };
 
     // The spacing counts from the last ledger at which any member was missing. This also catches a member that crashes
@@ -70,12 +80,17 @@ pub(super) fn wait_for_window(
     }
 
     let last = window.end();
-    let minutes = (ledgers_to_wait * SECONDS_PER_LEDGER).div_ceil(60);
-    Some(format!(
+    let seconds = ledgers_to_wait * SECONDS_PER_LEDGER;
+    let minutes = seconds.div_ceil(60);
+    let message = format!(
         "waiting for this validator's restart window, because the validators of an organisation take turns by ledger \
          number: the window covers ledgers {first} to {last}, and opens in about {minutes} min at \
          {SECONDS_PER_LEDGER} s per ledger{cause}"
-    ))
+    );
+    Some(Delay {
+        message,
+        remaining: Some(Duration::from_secs(seconds)),
+    })
 }
 
 /// Waits until the members whose pods this operator can see have voted for `spacing`.
@@ -86,7 +101,7 @@ pub(super) fn wait_for_spacing(
     org_members: &[OrgMember<'_>],
     now: Timestamp,
     spacing: Spacing,
-) -> Option<String> {
+) -> Option<Delay> {
     if validator.network.is_private() || spacing == Spacing::NONE {
         return None;
     }
@@ -103,7 +118,10 @@ pub(super) fn wait_for_spacing(
 
     let name = newest.name();
     let ledgers = spacing.ledgers;
-    Some(format!(
-        "waiting until {end}, when {name} of the same organisation will have voted for {ledgers} ledgers"
-    ))
+    let message =
+        format!("waiting until {end}, when {name} of the same organisation will have voted for {ledgers} ledgers");
+    Some(Delay {
+        message,
+        remaining: Some(end.duration_since(now).unsigned_abs()),
+    })
 }

@@ -39,8 +39,8 @@ pub(super) fn allow_genesis(participant: &Participant<'_>) -> bool {
     let must_report = participant.is_active() && (volume.has_external_archive || volume.has_backup);
     // An outdated pod's report does not count, because the spec may name other archives by now. A running pod is not
     // waited for, because it has already been allowed to start and sends no further report.
-    let has_reported =
-        participant.is_running() || (participant.volume_report().is_some() && !participant.is_outdated());
+    let is_current = !participant.is_outdated() && participant.pending_change.is_none();
+    let has_reported = participant.is_running() || (participant.volume_report().is_some() && is_current);
     if must_report && !has_reported {
         return false;
     }

@@ -17,7 +17,7 @@ use super::group::RecoveryGroup;
 use super::participant::Participant;
 use super::plan::Plan;
 use super::start_gate::{self, StartBasis};
-use super::{Recovery, archives, backup, conditions, consumers, forks, split, user_managed};
+use super::{Recovery, TemplateUpdate, archives, backup, conditions, consumers, forks, split, user_managed};
 use crate::controller::model::ledger_condition::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::peering::tally;
@@ -155,19 +155,30 @@ fn stop_validators(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>], reco
         group.stop_for_inspection(participant, recovery);
     }
 
-    for participant in group.local().filter(|participant| is_stuck_on_old_spec(participant)) {
-        group.stop_for_inspection(participant, recovery);
-    }
+    replace_stuck_pods(group, recovery);
 }
 
-/// Returns `true` if the pod cannot get as far as its report, and the user has changed the spec since.
+/// Replaces the pods that cannot get as far as their report, if they can get a newer template.
 ///
-/// For example, the pod's image does not exist and the user has corrected its name. Ordinary rollouts do not run during
-/// a comparison, so the comparison has to replace the pod itself.
-fn is_stuck_on_old_spec(participant: &Participant<'_>) -> bool {
-    let is_initialising = !participant.is_waiting() && !participant.is_running();
-    let cannot_report = is_initialising && participant.is_stuck();
-    participant.is_active() && cannot_report && participant.is_outdated()
+/// For example, the pods' machines are gone, and the pending change selects others. Ordinary rollouts do not run during
+/// a comparison, so the comparison has to apply that change. The change may be bad, and the problem may pass, so only
+/// one validator gets the change, and must report before the next.
+fn replace_stuck_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    let initialising: Vec<_> = group
+        .local()
+        .filter(|participant| participant.is_active() && !participant.is_waiting() && !participant.is_running())
+        .collect();
+    let mut may_try_change = initialising.iter().all(|participant| {
+        participant.is_stuck() && participant.pending_change.is_some() && !participant.is_change_blocked()
+    });
+
+    for participant in initialising.into_iter().filter(|participant| participant.is_stuck()) {
+        if std::mem::take(&mut may_try_change) {
+            group.stop_with_template(participant, TemplateUpdate::PendingChange, recovery);
+        } else if participant.is_outdated() {
+            group.stop_for_inspection(participant, recovery);
+        }
+    }
 }
 
 /// Returns a reason and a message if the plan is unsafe. The user cannot override these checks by confirming it.
@@ -251,7 +262,7 @@ fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut R
         recovery.compared.insert(group.list.clone());
     } else if group
         .waiting()
-        .all(|participant| has_latest_spec_and_quorum_set(group, participant))
+        .all(|participant| has_latest_template(group, participant))
     {
         // Step 5. No waiting pod starts until all are up to date, so that none resumes with a set that step 4 replaced.
         let waiting: Vec<_> = group.waiting().collect();
@@ -259,8 +270,8 @@ fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut R
     }
 }
 
-/// Returns `true` if the validator's pod matches its spec and the group's newest generated quorum set.
-fn has_latest_spec_and_quorum_set(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+/// Returns `true` if the validator's pod is not outdated, and has the group's newest generated quorum set.
+fn has_latest_template(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
     if participant.is_outdated() {
         return false;
     }

@@ -11,6 +11,7 @@ use super::voters::Voters;
 use super::{Recovery, forks, split};
 use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::plan_text;
+use crate::controller::model::snapshot::ListId;
 use crate::crd::RecoveryPlan;
 use crate::labels;
 
@@ -239,4 +240,20 @@ fn describe_halt(group: &RecoveryGroup<'_>) -> String {
          voting; they will catch up at the next checkpoint",
         names = followers.join(", ")
     )
+}
+
+/// Begins each message about a halt or a comparison with the group's failed change, which may be the cause.
+pub(super) fn name_failed_change(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    let is_in_group = |list: &ListId| group.participants.iter().any(|other| other.validator.list == *list);
+    let Some((_, failure)) = group.input.changes.failures.iter().find(|(list, _)| is_in_group(list)) else {
+        return;
+    };
+
+    for participant in group.local() {
+        if let Some(condition) = recovery.conditions.get_mut(participant.id())
+            && matches!(condition.reason, LedgerReason::Halted | LedgerReason::Comparing)
+        {
+            *condition = LedgerCondition::new(condition.reason, &format!("{failure}; {}", condition.message));
+        }
+    }
 }

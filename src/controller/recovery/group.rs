@@ -83,6 +83,7 @@ impl<'a> RecoveryGroup<'a> {
                 volumes.iter().map(|volume| (volume.node.as_str(), volume)).collect()
             });
             participant.volume = pvcs.get(validator.id.name.as_str()).copied();
+            participant.pending_change = input.changes.by_node.get(&validator.id);
             participants.push(participant);
         }
 

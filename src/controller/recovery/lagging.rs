@@ -16,9 +16,8 @@ use super::{Input, Recovery};
 use crate::controller::model::options::RestartMode;
 use crate::controller::model::snapshot::{Cause, Validator};
 use crate::controller::model::starts::inspected_volume_name;
-use crate::controller::rollout::wait::{Need, Wait, link_hash, restartable, wait_if_manual_strategy, wait_if_paused};
+use crate::controller::rollout::wait::{Need, link_hash, restartable, wait_for_user};
 use crate::core_config::recovery::is_too_far_behind;
-use crate::labels;
 
 /// By how many ledgers the reports of pods that track the same network may differ.
 const MAX_LEDGER_SKEW: u32 = 16;
@@ -89,15 +88,7 @@ pub(super) fn restart_need(input: Input<'_>, validator: &Validator, recovery: &R
 
     // The hash identifies this restart of this pod, so that the user can approve it.
     let hash = link_hash(validator);
-    let needs_approval = input.options.restart == RestartMode::Manual && validator.approved.as_ref() != Some(&hash);
-    let mut wait = wait_if_paused(input.snapshot, validator).or_else(|| wait_if_manual_strategy(validator));
-    if wait.is_none() && needs_approval {
-        let message = format!(
-            "waiting for approval: set the annotation {annotation}={hash} on this StellarNode",
-            annotation = labels::APPROVE_RESTART
-        );
-        wait = Some(Wait::ForPerson(message.into()));
-    }
+    let wait = wait_for_user(input.snapshot, input.options, validator, Some(&hash));
 
     Some(Need {
         // This cause covers all restarts that reconnect a validator to its network.

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `waiting` | chooses the next step for a group |
 //! | `comparison` | stops a halted network, gets its plan confirmed and carries it out |
+//! | `participant::template` | decides what a replaced pod's template keeps |
 //! | `start_gate` | issues start permits |
 //! | `plan` | chooses the ledger to resume from, and works out what may be lost |
 //! | `genesis` | decides whether a network is new |
@@ -57,6 +58,7 @@ use super::model::consumer::Consumer;
 use super::model::hang::HangRestart;
 use super::model::ledger_condition::LedgerCondition;
 use super::model::options::Options;
+use super::model::rollout::PendingChanges;
 use super::model::roster::{Details, Roster};
 use super::model::snapshot::{ListId, Snapshot, Validator};
 use super::model::volumes::Volumes;
@@ -78,6 +80,7 @@ pub(crate) struct Input<'a> {
     pub(crate) consumers: &'a [Consumer],
     pub(crate) volumes: &'a Volumes,
     pub(crate) options: &'a Options,
+    pub(crate) changes: &'a PendingChanges,
 }
 
 /// The recovery actions and status updates of one planning cycle.
@@ -123,13 +126,24 @@ pub(crate) struct IssuedPermit {
     pub(crate) peers: Option<PeerList>,
 }
 
-/// A request to replace a pod with one that has the current spec, reports its ledger and waits for a start permit.
+/// A request to replace a pod with one that reports its ledger and waits for a start permit.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StopForInspection {
     pub(crate) node: NodeId,
     /// The *volume name* for the new pod template: a token, unrelated to the PVC's name. A pod that starts saves it in
     /// a marker file on the volume. If a later pod's token differs from the saved one, the volume is unverified.
     pub(crate) volume: String,
+    pub(crate) template: TemplateUpdate,
+}
+
+/// What a recovery changes in a pod template, besides the volume name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TemplateUpdate {
+    Keep,
+    /// The stored template gets the desired quorum set.
+    QuorumSet,
+    /// The template gets its pending change, or is built anew if there is none.
+    PendingChange,
 }
 
 /// Plans the next recovery step for every private network.
@@ -187,6 +201,7 @@ fn plan_network(
     conditions::report_running(&group, recovery);
     waiting::plan(&group, recovery);
     archives::report_foreign(&group, recovery);
+    conditions::name_failed_change(&group, recovery);
     restarts::hold_for_quorum(&group, recovery);
     lagging::find(&group, recovery);
     status::report(&group, recovery);

@@ -12,15 +12,17 @@
 //! A validator's last ledger therefore has two sources. `startup_ledger` is what the pod found on the volume, and
 //! `highest_live_ledger` is what stellar-core was seen to reach. A volume that is behind the latter has lost data.
 //!
-//! [`request`] tracks whether the user has asked for a comparison.
+//! [`request`] tracks whether the user has asked for a comparison, and [`template`] whether the pod needs a new template.
 //!
 //! A `Clause` names a safety check. [`Clause::applies`] is false only in the test that proves the check necessary.
 
 mod request;
+mod template;
 
 use jiff::Timestamp;
 
 use super::start_gate::Clause;
+use crate::controller::model::rollout::PendingChange;
 use crate::controller::model::roster::{Details, Roster};
 use crate::controller::model::snapshot::{Pod, Validator};
 use crate::controller::model::starts::{LedgerProgress, StartState};
@@ -43,6 +45,8 @@ pub(super) struct Participant<'a> {
     pub(super) start: Option<&'a StartState>,
     /// The validator's PVC. `None` if it has none, or if the namespace's PVCs have not been read.
     pub(super) volume: Option<&'a Volume>,
+    /// Set for the participants of a group whose pod template has a pending change.
+    pub(super) pending_change: Option<&'a PendingChange>,
     pub(super) details: &'a Details,
 }
 
@@ -59,6 +63,7 @@ impl<'a> Participant<'a> {
             // `details` may describe a terminating pod, so its pod data counts only if `pod` is set.
             start: pod.and(details.volume.start.as_ref()),
             volume: None,
+            pending_change: None,
             details,
         }
     }
@@ -360,47 +365,5 @@ impl<'a> Participant<'a> {
             (Some(digest), Some(set)) => *digest != quorum_set_digest(set),
             _ => false,
         }
-    }
-
-    /// Returns `true` if the pod needs a newer template, and the operator can replace the pod without the user's help.
-    pub(super) fn is_outdated(&self) -> bool {
-        let Some(workload) = &self.validator.workload else {
-            return false;
-        };
-
-        let differs_from_spec =
-            workload.spec_hash != self.validator.spec_hash || self.pod.is_some_and(|pod| workload.is_outdated(pod));
-        // A legacy pod, built by an older operator release, is outdated even if it matches the spec. Its volume report
-        // is the termination message of a failed container, which the kubelet may garbage-collect.
-        let may_lose_report = self.is_waiting() && self.start.is_some_and(|start| start.is_legacy);
-
-        (differs_from_spec || may_lose_report) && self.can_update_template() && !workload.has_manual_update_strategy()
-    }
-
-    /// Returns `true` if the pod is outdated, or Kubernetes has not yet observed the StatefulSet's latest template.
-    pub(super) fn may_be_outdated(&self) -> bool {
-        let workload = self.validator.workload.as_ref();
-        self.is_outdated() || workload.is_some_and(|workload| !workload.is_spec_observed())
-    }
-
-    /// Returns `true` if the operator can replace the pod without completing the deletion of a PVC (rule R12).
-    pub(super) fn can_be_replaced(&self) -> bool {
-        self.can_update_template() && self.details.deleted_pvc.is_none()
-    }
-
-    /// Returns `true` if the operator can update the StatefulSet's pod template to the current spec.
-    fn can_update_template(&self) -> bool {
-        let validator = self.validator;
-        let workload = validator.workload.as_ref();
-        // `convertible` means that no immutable field of the StatefulSet stands in the way.
-        let can_write_stateful_set = workload.is_some_and(|workload| workload.is_managed() && workload.convertible);
-        let has_valid_spec = validator.spec_hash.is_some();
-        let seed_is_in_use_elsewhere = validator.seed_held_by.is_some();
-        let awaits_generated_set = validator
-            .made_quorum
-            .as_ref()
-            .is_some_and(|generated| generated.present.is_none());
-
-        can_write_stateful_set && has_valid_spec && !seed_is_in_use_elsewhere && !awaits_generated_set
     }
 }

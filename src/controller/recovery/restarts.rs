@@ -7,7 +7,7 @@
 //! - No active validator restarts while the network is forked.
 //! - A validator does not restart into a quorum set with which it could not vote yet.
 //! - A validator with ephemeral storage does not restart while the network depends on it.
-//! - A validator that is waiting to start or being compared needs no slot, because recovery replaces its pod directly.
+//! - A validator that is waiting to start or being compared gets no slot, because recovery replaces its pod directly.
 //!
 //! `hold_for_quorum` runs first, and records which validators have to wait. `adjust` then edits the list.
 
@@ -21,11 +21,10 @@ use super::voters::Voters;
 use super::waiting::is_starting;
 use super::{Input, Recovery, lagging, split};
 use crate::controller::model::ledger_condition::LedgerReason;
+use crate::controller::model::rollout::PendingChange;
 use crate::controller::model::snapshot::{Cause, Slot, SlotLease, Validator};
 use crate::controller::peering::groups::Group;
-use crate::controller::rollout::wait::{
-    Need, Wait, pending_hash, restartable, wait_if_manual_strategy, wait_if_paused,
-};
+use crate::controller::rollout::wait::{Need, Wait, pending_hash, restartable, wait_for_user};
 use crate::core_config::QuorumSet;
 use crate::labels;
 use crate::peers::NodeId;
@@ -73,7 +72,23 @@ pub(crate) fn adjust(
         }
     }
 
-    needs.retain(|node, _| !recovery.replaced_directly.contains(node));
+    for node in &recovery.replaced_directly {
+        leave_to_recovery(input, node, needs);
+    }
+}
+
+/// Removes the node's needs, because its next pod satisfies them. Only a pending change remains, and has to wait.
+fn leave_to_recovery(input: Input<'_>, node: &NodeId, needs: &mut BTreeMap<NodeId, Vec<Need>>) {
+    let mut pending = needs.remove(node).into_iter().flatten();
+    let Some(mut need) = pending.find(|need| need.cause == Cause::SpecChanged) else {
+        return;
+    };
+
+    need.wait = Some(match input.changes.by_node.get(node) {
+        Some(PendingChange::Blocked(message)) => Wait::ForPerson(message.clone().into()),
+        _ => Wait::For("waiting for the validator to start: see the Ledger condition".into()),
+    });
+    needs.insert(node.clone(), vec![need]);
 }
 
 fn is_forked(validator: &Validator, recovery: &Recovery) -> bool {
@@ -181,14 +196,17 @@ fn follower_need(input: Input<'_>, participant: &Participant<'_>, recovery: &Rec
     let validator = participant.validator;
     let (_, pod) = restartable(validator)?;
 
-    let wait = wait_if_paused(input.snapshot, validator)
-        .or_else(|| wait_if_manual_strategy(validator))
+    // With `--restart manual`, the user has confirmed every plan that has followers, and with it their restarts. Such a
+    // restart keeps the template, so it releases no pending change. A follower that joined by itself had no plan.
+    let hash = pending_hash("follower", &pod.uid);
+    let hash_to_approve = participant.follows_a_voter().then_some(hash.as_str());
+    let wait = wait_for_user(input.snapshot, input.options, validator, hash_to_approve)
         .or_else(|| wait_if_source_is_needed(validator, recovery));
 
     Some(Need {
         // Followers have no cause of their own. As with a change of peers, the pod template stays the same.
         cause: Cause::PeersChanged,
-        hash: pending_hash("follower", &pod.uid),
+        hash,
         wait,
     })
 }

@@ -102,7 +102,7 @@ fn replace_outdated_and_collect<'a, 'b>(group: &'b RecoveryGroup<'a>, recovery: 
         let timed_out = has_waited_or_requeue(group, participant, PEER_TIMEOUT, recovery);
         any_timed_out |= timed_out;
         if participant.is_outdated() {
-            // The new pod will have the current spec, and will wait for a permit too.
+            // The new pod will wait for a permit too.
             group.stop_for_inspection(participant, recovery);
         } else if !must_wait_for_pvc(participant, timed_out) {
             candidates.push(participant);
@@ -279,6 +279,7 @@ fn may_vote_soon(group: &RecoveryGroup<'_>, voters: &Voters<'_>) -> bool {
 mod tests {
     use super::*;
     use crate::controller::model::options::Options;
+    use crate::controller::model::rollout::PendingChanges;
     use crate::controller::model::roster::Roster;
     use crate::controller::model::volumes::Volumes;
     use crate::controller::recovery::Input;
@@ -308,6 +309,7 @@ mod tests {
                 consumers: &[],
                 volumes: &Volumes::Ignored,
                 options: &options,
+                changes: &PendingChanges::default(),
             };
             let group = RecoveryGroup::new(input, &new.list, &new.network, &[], &[], &[]);
 

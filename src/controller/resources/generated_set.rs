@@ -23,10 +23,14 @@ pub(crate) fn fingerprint_in(args: &[String]) -> Option<&str> {
 
 /// Returns whether a pod or template has the node's current generated set, or `None` if either has no such set.
 pub(crate) fn is_current(pod: Option<&PodSpec>, node: &StellarNode) -> Option<bool> {
-    let set = current_set(node)?;
+    Some(fingerprint_of_pod(pod)? == fingerprint_of_set(current_set(node)?))
+}
+
+/// Returns the fingerprint of the generated set of a pod or template.
+pub(crate) fn fingerprint_of_pod(pod: Option<&PodSpec>) -> Option<&str> {
     let mut containers = pod?.init_containers.iter().flatten();
     let render = containers.find(|container| container.name == labels::RENDER_CONTAINER)?;
-    Some(fingerprint_in(render.args.as_deref()?)? == fingerprint_of_set(set))
+    fingerprint_in(render.args.as_deref()?)
 }
 
 /// Returns `true` if [`replace`] has given the StatefulSet the node's current set.

@@ -23,6 +23,7 @@ mod pvc;
 mod service;
 mod stateful_set;
 mod volume_name;
+pub(crate) mod written_set;
 
 pub(crate) use budgets::{disruption_budget_for_pods, strict_disruption_budget, user_managed_disruption_budget};
 pub use compute::request_defaults;
@@ -43,6 +44,7 @@ use crate::controller::model::options::PodSecurity;
 use crate::controller::model::template::requested_restart;
 use crate::core_config::{self, ConfigError};
 use crate::crd::{AddedSpec, Network, NodeType, Publish, StellarNodeSpec, ValidatorConfig};
+use crate::kubernetes::stored::StoredStatefulSet as _;
 use crate::labels;
 use crate::peers::NodeId;
 use crate::util::json::Json;
@@ -193,12 +195,19 @@ pub(crate) fn build_validator(node: Node<'_>, settings: &BuildSettings) -> Resul
 
 /// Copies the fields that an update must not change from the stored StatefulSet into `desired`.
 ///
-/// These are the default resource requests, the `stellar.org/volume` annotation and the fields that Kubernetes treats
-/// as immutable (`ValidateStatefulSetUpdate`). In particular, the PVC template keeps its size after the PVC has grown.
+/// These are the default resource requests, the annotations `stellar.org/volume` and `stellar.org/applied-edit`, and the
+/// fields that Kubernetes treats as immutable (`ValidateStatefulSetUpdate`). In particular, the PVC template keeps its
+/// size after the PVC has grown.
 pub fn keep_what_never_changes(desired: &mut Value, stored: &StatefulSet) {
     compute::keep_default_requests(desired, stored);
     if let Some(name) = stored_volume_name(stored) {
         set_volume_name(desired, name);
+    }
+    if let Some(edit) = stored
+        .template()
+        .and_then(|template| template.annotations.as_ref()?.get(labels::APPLIED_EDIT))
+    {
+        desired["spec"]["template"]["metadata"]["annotations"][labels::APPLIED_EDIT] = json!(edit);
     }
 
     let stored = json!(stored.spec);

@@ -25,7 +25,7 @@ pub(super) fn extended_trial(gate: &Gate<'_>) -> Duration {
 /// Returns the validator's pod if that pod is voting and has a sidecar, and this process polls sidecars.
 pub(super) fn pod_to_poll<'v>(gate: &Gate<'_>, validator: &'v Validator) -> Option<&'v Pod> {
     #[cfg(test)]
-    if crate::controller::disabled_checks::is_disabled("advancing ledger") {
+    if crate::controller::disabled_checks::Safeguard::AdvancingLedger.is_disabled() {
         return None;
     }
 

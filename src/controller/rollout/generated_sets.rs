@@ -43,7 +43,7 @@ pub(crate) fn adjust(
 
         // A simulator test disables the rules below, to prove that rule R2 depends on them.
         #[cfg(test)]
-        if crate::controller::disabled_checks::is_disabled("one restart") {
+        if crate::controller::disabled_checks::Safeguard::OneRestart.is_disabled() {
             continue;
         }
 

@@ -20,9 +20,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::wait::{
-    pending_hash, pending_until, restartable, wait_if_manual_strategy, wait_if_paused, wait_if_peer_port_closed,
-};
+use super::wait::{pending_hash, pending_until, restartable, wait_for_user, wait_if_peer_port_closed};
 pub use crate::compat::adapters::needs_of_group as of_group;
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::roster::Roster;
@@ -32,10 +30,6 @@ use crate::controller::peering::groups::{Group, Member};
 use crate::peers::{NodeId, Report, View};
 
 pub use super::wait::{Need, Wait};
-
-/// Message for a missing approval by [`APPROVE_RESTART`](crate::labels::APPROVE_RESTART).
-const NOT_APPROVED: &str =
-    "waiting for approval: set the annotation stellar.org/approve-restart to the value of status.peers.pendingHash";
 
 /// Message for a restart that has to load a peer list that is not stored yet.
 const LIST_NOT_WRITTEN: &str = "waiting for the operator to write the peer list";
@@ -157,22 +151,11 @@ impl<'a> Context<'a> {
         }
 
         for need in &mut needs {
-            if let Some(wait) = self.wait_for_user(validator, &need.hash) {
+            if let Some(wait) = wait_for_user(self.snapshot, self.options, validator, Some(&need.hash)) {
                 need.wait = Some(wait);
             }
         }
         needs
-    }
-
-    /// Checks for the conditions that block every need: a pause, a manual update strategy or a missing approval.
-    fn wait_for_user(&self, validator: &Validator, hash: &str) -> Option<Wait> {
-        if let Some(wait) = wait_if_paused(self.snapshot, validator).or_else(|| wait_if_manual_strategy(validator)) {
-            return Some(wait);
-        }
-        if self.options.restart == RestartMode::Manual && validator.approved.as_deref() != Some(hash) {
-            return Some(Wait::ForPerson(NOT_APPROVED.into()));
-        }
-        None
     }
 
     /// Returns `true` if a member's joining or leaving restarts the others. `Manual` is `Changed` with approvals.

@@ -156,7 +156,7 @@ impl<'a> Observers<'a> {
         }
 
         #[cfg(test)]
-        if pod.has_older_quorum_set && crate::controller::disabled_checks::is_disabled("edited spec") {
+        if pod.has_older_quorum_set && crate::controller::disabled_checks::Safeguard::EditedSpec.is_disabled() {
             return;
         }
 
@@ -272,7 +272,7 @@ impl<'a> Observers<'a> {
     /// behalf of nodes that the operator cannot poll, which may use the same quorum set and would halt.
     fn objection_counts(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
         #[cfg(test)]
-        if crate::controller::disabled_checks::is_disabled("own veto") {
+        if crate::controller::disabled_checks::Safeguard::OwnVeto.is_disabled() {
             return true;
         }
 

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::snapshot::{Cause, Pod, Snapshot, Validator, Workload};
 use crate::controller::model::times::{is_credible, later};
 use crate::labels;
+use crate::peers::NodeId;
 use crate::util::digest;
 
 /// The next step after a failed change. The operator cannot tell whether a revert is safe, hence the caveat.
@@ -85,6 +87,30 @@ pub(crate) fn pending_hash(kind: &str, content: &str) -> String {
 pub(crate) fn link_hash(validator: &Validator) -> String {
     let pod_uid = validator.pod.as_ref().map(|pod| pod.uid.as_str());
     pending_hash("links", pod_uid.unwrap_or_default())
+}
+
+/// Checks what the user can do to block any restart of a StellarNode: a pause, a manual update strategy, and
+/// `--restart manual` without an approval of `hash`. A restart that the user has confirmed in another way has no hash.
+pub(crate) fn wait_for_user(
+    snapshot: &Snapshot,
+    options: &Options,
+    validator: &Validator,
+    hash: Option<&str>,
+) -> Option<Wait> {
+    if let Some(wait) = wait_if_paused(snapshot, validator).or_else(|| wait_if_manual_strategy(validator)) {
+        return Some(wait);
+    }
+
+    let hash = hash?;
+    if options.restart != RestartMode::Manual || validator.approved.as_deref() == Some(hash) {
+        return None;
+    }
+    let NodeId { namespace, name } = &validator.id;
+    let message = format!(
+        "waiting for approval: kubectl annotate stellarnode {name} --namespace {namespace} --overwrite {annotation}={hash}",
+        annotation = labels::APPROVE_RESTART
+    );
+    Some(Wait::ForPerson(message.into()))
 }
 
 /// Blocks the restart if an annotation on the validator or its namespace has paused restarts.

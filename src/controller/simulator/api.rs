@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::de::value::MapDeserializer;
 use serde_json::{Value, json};
 
-use crate::controller::disabled_checks::is_disabled;
+use crate::controller::disabled_checks::Safeguard;
 use crate::controller::observe::assemble::Objects;
 use crate::controller::observe::cached_node::{CachedNode, base_nodes};
 use crate::controller::observe::deleted_pvcs::PvcMetadata;
@@ -261,7 +261,7 @@ impl Api {
         };
         let mut observed = Observed::from_objects(&objects, &nodes, now);
         // `damage_search_tests` disables this safeguard, to prove that the search notices its absence.
-        if !is_disabled("deleted PVC") {
+        if !Safeguard::DeletedPvc.is_disabled() {
             observed.record_deleted_pvcs(&objects.pods, &self.deleted_pvcs.cached());
         }
         observed

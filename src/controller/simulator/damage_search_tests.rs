@@ -13,9 +13,12 @@ use super::search::Pause::{self, Instant, Long, Short};
 use super::search::{self, Bounds, NEEDS_MANUAL_ACTION};
 use super::world::INITIAL_VERSION;
 use super::world::Version::{Crashing, FailsEarly, Good, NeverVotes};
+use crate::controller::disabled_checks::Safeguard::{self, *};
 
 /// The commits that start a rollout.
-const CHANGES: [Event; 9] = [
+const CHANGES: [Event; 11] = [
+    RequestRestart,
+    EditTemplates,
     Upgrade(Good(2)),
     Upgrade(NeverVotes),
     Upgrade(FailsEarly),
@@ -66,7 +69,10 @@ fn change_is_safe_after_any_damage() {
 fn waiting_change_is_safe_when_another_validator_fails() {
     let stages: [(Pause, &[Event]); 3] = [
         (Instant, &Event::DAMAGE),
-        (Long, &[Upgrade(Good(2)), Upgrade(NeverVotes)]),
+        (
+            Long,
+            &[Upgrade(Good(2)), Upgrade(NeverVotes), RequestRestart, EditTemplates],
+        ),
         (Short, &[CoreHangs, Partition, LoseLastMachine]),
     ];
 
@@ -158,6 +164,8 @@ fn search_finds_violation_only_when_safeguard_is_disabled() {
         (Long, Upgrade(NeverVotes)),
         (Long, Partition),
     ];
+    let halt_while_request_waits: Sequence = &[(Instant, LastStopsVoting), (Long, RequestRestart), (Long, Partition)];
+    let second_pod_cannot_start: Sequence = &[(Instant, Upgrade(Crashing)), (Long, BlockLast)];
     let removal_with_rotation: Sequence = &[(Instant, DeleteLastAndRotate(Good(2)))];
     let hang_beside_blocked_pod: Sequence = &[
         (Instant, Block(MissingConfig)),
@@ -171,18 +179,24 @@ fn search_finds_violation_only_when_safeguard_is_disabled() {
     ];
     let replacement: Sequence = &[(Instant, ReplaceLastAndUpgrade)];
 
-    // The disabled safeguards, the events, and the start of the expected violation's message. A safeguard is a gate
-    // check, or code that a test-only `is_disabled(NAME)` skips. The rules: data outlives mistakes (R12), no halt
-    // lacks a remedy (R14), the network keeps its quorum (R17), and a failed change spreads no further (R18).
-    let cases: [(&[&str], Sequence, &str); 8] = [
-        (&["deleted PVC"], change_after_pvc_deletion, "R12"),
-        (&["repair trial"], change_while_down, "R18"),
-        (&["held change"], halt_while_waiting, "R18"),
-        (&["release"], removal_with_rotation, "R14"),
-        (&["old template", "replace old template"], removal_with_rotation, "R17"),
-        (&["unchanged hang"], hang_beside_blocked_pod, "R14"),
-        (&["stuck repair"], fix_beside_blocked_pod, "R14"),
-        (&["replace first"], replacement, NEEDS_MANUAL_ACTION),
+    // The disabled safeguards, the events, and the start of the expected violation's message. The rules: data outlives
+    // mistakes (R12), no halt lacks a remedy (R14), the network keeps its quorum (R17), and a failed change spreads no
+    // further (R18).
+    let cases: [(&[Safeguard], Sequence, &str); 10] = [
+        (&[DeletedPvc], change_after_pvc_deletion, "R12"),
+        (&[RepairTrial], change_while_down, "R18"),
+        (&[Check("held change")], halt_while_waiting, "R18"),
+        (&[HeldRequest], halt_while_request_waits, "R17"),
+        (&[FailedStart], second_pod_cannot_start, "R18"),
+        (&[Release], removal_with_rotation, "R14"),
+        (
+            &[Check("old template"), ReplaceOldTemplate],
+            removal_with_rotation,
+            "R17",
+        ),
+        (&[UnchangedHang], hang_beside_blocked_pod, "R14"),
+        (&[StuckRepair], fix_beside_blocked_pod, "R14"),
+        (&[ReplaceFirst], replacement, NEEDS_MANUAL_ACTION),
     ];
     for (safeguards, sequence, rule) in cases {
         let stages = sequence

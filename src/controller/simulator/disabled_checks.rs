@@ -5,9 +5,6 @@ use std::process::Command;
 use crate::controller::disabled_checks::DISABLED_CHECK_ENV;
 use crate::controller::rollout::gate::CHECKS;
 
-/// Names a safeguard outside the gate that tests can also disable: checking that a pod without a sidecar has a PVC.
-pub(super) const PVC_SAFEGUARD: &str = "PVC without sidecar";
-
 #[test]
 #[ignore = "make simulation"]
 fn disabling_any_gate_check_makes_a_test_fail() {
@@ -25,9 +22,9 @@ fn disabling_any_gate_check_makes_a_test_fail() {
         ("old template",      "bad_released_change_reaches_one_validator_and_can_be_fixed"),
         ("quorum set first",  "smaller_quorum_set_rolls_out_before_upgrade_from_same_commit"),
         ("quorum sets",       "restarts_wait_for_a_member_that_stopped_voting"),
-        ("labelled pods",     "user_managed_restart_waits_for_missing_pod_that_had_no_sidecar"),
+        ("user-managed",      "user_managed_restart_waits_for_missing_pod_that_had_no_sidecar"),
         ("organisation",      "budget_blocks_eviction_while_another_member_is_missing"),
-        ("witnesses",         "stopped_outside_validator_blocks_restarts_and_evictions_until_it_returns"),
+        ("observers",         "stopped_outside_validator_blocks_restarts_and_evictions_until_it_returns"),
         ("joined budgets",    "drain_across_namespaces_evicts_one_validator_at_a_time_and_finishes"),
         ("spacing",           "restarts_are_over_a_minute_apart_only_on_public_network"),
         ("window",            "unused_slot_is_given_back_when_window_closes"),

@@ -2,7 +2,7 @@
 //! must not spread (R18).
 //!
 //! Every network starts with the version `Good(0)`, and a rollout begins at validator 0. `assert_held_by` takes the
-//! name of a gate check: "witnesses" asks the quorum observers, and "labelled pods" waits for user-managed pods.
+//! name of a gate check: "observers" asks the quorum observers, and "user-managed" waits for user-managed pods.
 //! `docs/architecture.md` lists the checks and the rules.
 //!
 //! A pod with `FailsLate` hangs only after its slot has ended. The votes of a `Slow` pod arrive too late to count.
@@ -147,8 +147,8 @@ fn each_pod_that_quorum_needs_requires_restart_anyway_even_after_approval() {
 
     for (step, check, upgraded_pods) in [
         ("approve-restart", "failed change", 0),
-        ("first restart-anyway", "witnesses", 0),
-        ("second restart-anyway", "witnesses", 1),
+        ("first restart-anyway", "observers", 0),
+        ("second restart-anyway", "observers", 1),
     ] {
         world.name_case(step);
         let message = world.assert_held_by(check);
@@ -216,7 +216,7 @@ fn stopped_outside_validator_blocks_restarts_and_evictions_until_it_returns() {
     world.assert_eviction_refused(0);
 
     world.set_version(Good(1));
-    let message = world.assert_held_by("witnesses");
+    let message = world.assert_held_by("observers");
     let plan = world.plan_without_polling();
     let mut statuses = plan.user_managed.statuses.values();
     let is_reported = statuses.any(|(condition, _)| condition.message == message);
@@ -225,7 +225,7 @@ fn stopped_outside_validator_blocks_restarts_and_evictions_until_it_returns() {
     // A new leader keeps the hold, and never opens the budget.
     let budget_writes = world.api.budgets.version;
     world.apply_event(Event::NewLeader);
-    world.assert_held_by("witnesses");
+    world.assert_held_by("observers");
     world.assert_restart_count(0);
     assert_eq!(world.api.budgets.version, budget_writes);
 
@@ -242,7 +242,7 @@ fn veto_of_unreachable_observer_lasts_until_quorum_guard_is_set_to_warn() {
 
     world.apply_event(Event::BlockSidecars);
     world.set_version(Good(1));
-    world.assert_held_by("witnesses");
+    world.assert_held_by("observers");
 
     world.operator.options.quorum_guard = QuorumGuard::Warn;
     world.wait_until(|world| !world.halt_warnings().is_empty());
@@ -287,7 +287,7 @@ fn removed_validator_blocks_upgrade_but_not_restarts_for_peers() {
         world.assert_restart_count(3);
 
         world.set_version(Good(1));
-        world.assert_held_by("witnesses");
+        world.assert_held_by("observers");
         world.assert_restart_count(3);
         world.assert_eviction_refused(1);
     }
@@ -340,7 +340,7 @@ fn replaced_seed_blocks_rollout_until_written_quorum_sets_have_new_key() {
 
     world.host(0).has_new_seed = true;
     world.set_version(Good(1));
-    world.assert_held_by("witnesses");
+    world.assert_held_by("observers");
 
     let current_keys = world.processes.values().map(|process| process.key).collect();
     world.edit_all_manifests(|manifest| manifest.quorum = Quorum::two_thirds_of(current_keys));
@@ -419,7 +419,7 @@ fn user_managed_restart_waits_for_missing_pod_that_had_no_sidecar() {
 
     world.apply_event(Event::AddJoinLabel);
 
-    world.assert_held_by("labelled pods");
+    world.assert_held_by("user-managed");
     world.assert_restart_count(0);
 }
 
@@ -524,10 +524,7 @@ fn revert_repairs_network_halted_by_late_failure() {
 
 #[test]
 fn pod_with_unconfirmed_key_is_not_restarted_while_others_need_it() {
-    for (event, check) in [
-        (Event::LoseLastMachine, "labelled pods"),
-        (Event::StopLast, "witnesses"),
-    ] {
+    for (event, check) in [(Event::LoseLastMachine, "user-managed"), (Event::StopLast, "observers")] {
         let mut world = network_with_unconfirmed_key(Good(1));
         world.name_case(&format!("{event:?}"));
         world.apply_event(event);

@@ -200,7 +200,7 @@ fn hung_validator_restarts_with_old_template_while_slot_holder_cannot_start() {
 }
 
 #[test]
-fn status_offers_no_approval_while_the_failed_validator_holds_its_slot() {
+fn status_offers_approval_while_the_failed_validator_holds_its_slot() {
     let mut world = Layout::FourNodes.world();
     world.set_version(Crashing);
     world.settle();
@@ -211,5 +211,5 @@ fn status_offers_no_approval_while_the_failed_validator_holds_its_slot() {
 
     let message = world.assert_held_by("failed change");
     assert!(message.contains("revert"), "{message}");
-    assert!(!message.contains("approve-restart"), "{message}");
+    assert!(message.contains("approve-restart"), "{message}");
 }

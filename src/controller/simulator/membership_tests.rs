@@ -1,7 +1,7 @@
 //! Tests simulated networks whose generated quorum set changes as validators join and leave.
 //!
 //! Every network starts with the version `Good(0)`. The event `DeleteLastAndUpgrade` deletes the last validator, and
-//! gives the others `Good(3)` and an edited config in the same commit. "witnesses" is the gate check that asks the
+//! gives the others `Good(3)` and an edited config in the same commit. "observers" is the gate check that asks the
 //! quorum observers. `timing.boot` is the time until a new pod can vote, in milliseconds (normally 10 000).
 
 use super::events::{Event, Layout};
@@ -108,7 +108,7 @@ fn upgrade_with_removal_from_four_waits_until_user_reverts_as_advised() {
     world.apply_event(Event::DeleteFirst);
     world.set_version(Good(1));
 
-    let message = world.assert_held_by("witnesses");
+    let message = world.assert_held_by("observers");
     assert!(message.contains("revert any pending change"), "{message}");
     // The others have restarted only for the smaller set. It needs all three, so none can be spared for the upgrade.
     assert_eq!(world.restarts_by_validator(), [0, 1, 1, 1]);
@@ -171,7 +171,7 @@ fn config_edit_is_not_mistaken_for_new_quorum_set_on_older_operators_pods() {
 
         world.apply_event(Event::DeleteLastAndUpgrade);
 
-        world.assert_held_by("witnesses");
+        world.assert_held_by("observers");
         world.assert_pods_running(Good(3), 0);
     }
 }

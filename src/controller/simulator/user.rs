@@ -11,10 +11,13 @@ use super::consensus::{Key, KeySet, public_key};
 use super::kubelet::{CONFIG, PROGRAM, Program};
 use super::world::{PRIVATE, Version, World, whole_second};
 use crate::admission::context::NoContext;
+use crate::admission::edits::PodReplacement;
 use crate::admission::fixtures::mutate;
 use crate::admission::join::fixtures::{admit, chart_stateful_set, merge_at};
 use crate::labels;
 use crate::peers::NodeId;
+use crate::util::json::Json;
+use crate::webhook::wire::field_ownership::FieldOwnership;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -334,6 +337,45 @@ impl World {
         } else if let Some(stored) = self.api.sets.get(&id) {
             assert!(self.replace_set(&id, merge_at(stored.to_json(), "/metadata/annotations", &annotations)));
         }
+    }
+
+    /// Requests a restart of every active validator.
+    pub(super) fn request_restarts(&mut self) {
+        let request = json!(format!("{} {}", self.now, self.api.version()));
+        for (index, manifest) in self.manifests.clone().iter().enumerate() {
+            if !manifest.is_active() {
+                continue;
+            }
+
+            self.annotate(index, labels::RESTART, &request);
+            if manifest.kind == Kind::UserManaged {
+                (0..manifest.replicas).for_each(|ordinal| self.allow_requested_restart(manifest.pod(ordinal)));
+            }
+        }
+    }
+
+    /// Sets an annotation in the pod template of a StellarNode's StatefulSet to the current time.
+    pub(super) fn edit_template(&mut self, index: usize, annotation: &str) {
+        self.edit_template_annotations(index, &json!({ annotation: self.now.to_string() }));
+    }
+
+    /// Patches the annotations in the pod template of a StellarNode's StatefulSet, as another program would.
+    pub(super) fn edit_template_annotations(&mut self, index: usize, annotations: &Value) {
+        let Manifest { kind, id, .. } = self.manifests[index].clone();
+        let Some(stored) = self.api.sets.get(&id).filter(|_| kind == Kind::StellarNode) else {
+            return;
+        };
+        let stored = stored.to_json();
+        let mut sent = merge_at(stored.clone(), "/spec/template/metadata/annotations", annotations);
+
+        let ownership = FieldOwnership {
+            manager: "kubectl".to_owned(),
+            stored_fields: Some(Value::Null),
+        };
+        let mutation = PodReplacement::new(&Json::from(&sent), &Json::from(&stored), &NoContext)
+            .and_then(|replacement| replacement.defer(&ownership, &NoContext).unwrap());
+        json_patch::patch(&mut sent, &mutation.unwrap_or_default().patch).unwrap();
+        self.api.sets.replace(&id, sent);
     }
 
     /// Deletes the manifest's StatefulSet but keeps its pods, like `kubectl delete statefulset --cascade=orphan`.

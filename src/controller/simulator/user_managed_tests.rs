@@ -311,8 +311,12 @@ fn eviction_waits_until_other_pods_are_seen_voting_even_without_leader() {
         world.run_seconds(60);
         assert!(!world.try_evict(&pods[3]), "{case}");
         assert!(world.try_evict(&pods[0]), "{case}");
+
+        // Once that restart has stalled, the status of a waiting pod says how to skip the wait.
+        world.run_seconds(world.operator.options.rollout_deadline.as_secs() as i64);
         let (last_status, _) = world.operator.plan.user_managed.statuses.values().last().unwrap();
-        assert!(last_status.message.contains("kubectl delete pod"), "{case}");
+        let advice = "which can halt the network: kubectl delete pod";
+        assert!(last_status.message.contains(advice), "{case}: {last_status:?}");
     }
 }
 

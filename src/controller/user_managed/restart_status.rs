@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use super::condition::ConnectedCondition;
 use super::records;
+use super::restarts::wait_until_recorded;
 use crate::controller::model::conditions::{RolloutStalled, UpdatePending};
 use crate::controller::model::options::Options;
 use crate::controller::model::severity::Severity::{NeedsUser, Waiting};
@@ -126,7 +127,7 @@ impl Restart<'_> {
             return Some(describe_slot(snapshot, options, self.pod, slot, self.may_fix_pod()));
         }
         if self.need.is_some()
-            && let Some(condition) = describe_wait_for_slot(validator, wait, self.hold)
+            && let Some(condition) = describe_wait_for_slot(self.pod, wait, self.hold)
         {
             return Some(condition);
         }
@@ -276,12 +277,13 @@ fn rolling(message: &str) -> ConnectedCondition {
     ConnectedCondition::new(Waiting, UpdatePending::Rolling.into(), message)
 }
 
-/// Describes what the pod is waiting for. Suggests deleting the pod, unless the gate has already suggested a command.
+/// Describes what the pod is waiting for. Suggests deleting the pod if the wait may last, and has no other remedy.
 fn describe_wait_for_slot(
-    validator: &Validator,
+    pod: &UserManagedPod<'_>,
     wait: Option<&Wait>,
     hold: Option<&Hold>,
 ) -> Option<ConnectedCondition> {
+    let validator = pod.validator;
     let mut message = format!(
         "{}; {}",
         describe_cause(validator),
@@ -290,7 +292,10 @@ fn describe_wait_for_slot(
 
     let has_command =
         hold.is_some_and(|hold| matches!(hold.remedy, Remedy::InMessage | Remedy::Override | Remedy::Approval(_)));
-    if !has_command {
+    let ends_by_itself = !matches!(wait, Some(Wait::For(_)))
+        || hold.is_some_and(Hold::is_for_ongoing_restart)
+        || wait_until_recorded(pod).as_ref() == wait;
+    if !has_command && !ends_by_itself {
         // Without a pod, there is no replacement to describe, and the function returns `None`.
         message += &format!(
             "; to replace the pod anyway, which can halt the network: {}",

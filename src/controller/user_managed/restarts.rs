@@ -162,7 +162,7 @@ fn replacement_need(
 /// For example, a working pod runs template revision 1, and the user applies revision 2. The operator must first record
 /// "up on 1, with 2 pending" on the StatefulSet. If the new pod then fails, that record identifies revision 2 as the
 /// bad change, and a return to revision 1 as a repair.
-fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
+pub(super) fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
     let needs_record = pod.availability.is_up() && pod.node.is_protected();
     // The record is current if it names both the revision that the pod runs and the latest revision.
     let is_record_current = pod.has_same_revisions_as_when_up();

@@ -226,10 +226,12 @@ fn replacement_waits_until_other_pods_are_ready_for_min_ready_seconds() {
 }
 
 #[test]
-fn advice_to_delete_a_waiting_pod_warns_that_network_may_halt() {
+fn pod_that_waits_for_an_ongoing_restart_is_not_told_to_skip_the_wait() {
     let plan = plan(&admit_create(&protected()), &protected());
 
     let (waiting, _) = &plan.user_managed.statuses[&NodeId::new("stellar", "a-1")];
-    let advice = "which can halt the network: kubectl delete pod a-1 --namespace stellar";
-    assert!(waiting.message.contains(advice), "{waiting:?}");
+    assert_eq!(
+        waiting.message,
+        "the pod template changed; stellar/a-0 holds the restart slot"
+    );
 }

@@ -99,7 +99,7 @@ impl Execution<'_> {
             if let Some(pod) = &validator.pod {
                 self.confirm_pvcs_remain(&stop.node, &pod.uid).await?;
             }
-            apply::stop_for_inspection(&executor.client, validator, node, &stop.volume, settings).await
+            apply::stop_for_inspection(&executor.client, validator, node, stop, settings).await
         })
         .await;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::RecoveryGroup;
 use crate::controller::model::starts::{inspected_volume_name, volume_name};
 use crate::controller::recovery::participant::Participant;
-use crate::controller::recovery::{Recovery, StopForInspection};
+use crate::controller::recovery::{Recovery, StopForInspection, TemplateUpdate};
 
 /// How long the containers after `await-ledger` are given to start before their pod may be replaced.
 ///
@@ -34,7 +34,9 @@ impl RecoveryGroup<'_> {
         if is_remote || !participant.can_be_replaced() {
             return;
         }
-        let (Some(pod), Some(start)) = (participant.pod, participant.start) else {
+        let (Some(pod), Some(start), Some(template)) =
+            (participant.pod, participant.start, participant.template_update())
+        else {
             return;
         };
 
@@ -53,10 +55,11 @@ impl RecoveryGroup<'_> {
         recovery.stops.push(StopForInspection {
             node,
             volume: next_name,
+            template,
         });
     }
 
-    /// Makes sure that the validator gets a pod that has the current spec, reports its volume and waits for a permit.
+    /// Makes sure that the validator gets a pod that reports its volume and waits for a permit.
     ///
     /// A pod that runs stellar-core is replaced. A pod that has not been allowed to start is normally kept, unless its
     /// template is outdated.
@@ -65,6 +68,18 @@ impl RecoveryGroup<'_> {
     pub(in crate::controller::recovery) fn stop_for_inspection(
         &self,
         participant: &Participant<'_>,
+        recovery: &mut Recovery,
+    ) {
+        if let Some(template) = participant.template_update() {
+            self.stop_with_template(participant, template, recovery);
+        }
+    }
+
+    /// Like [`Self::stop_for_inspection`], but the caller chooses the next pod's template.
+    pub(in crate::controller::recovery) fn stop_with_template(
+        &self,
+        participant: &Participant<'_>,
+        template: TemplateUpdate,
         recovery: &mut Recovery,
     ) {
         let Some(pod) = participant.pod else { return };
@@ -85,6 +100,7 @@ impl RecoveryGroup<'_> {
         recovery.stops.push(StopForInspection {
             node,
             volume: next_name,
+            template,
         });
     }
 

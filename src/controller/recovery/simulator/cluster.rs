@@ -44,6 +44,7 @@ impl Instance {
             version: node.version,
             volume: stored.map(|stored| stored.volume.clone()).unwrap_or_default(),
             restarts: stored.map_or(0, |stored| stored.restarts),
+            has_replaced_set: false,
         }
     }
 
@@ -117,8 +118,7 @@ impl World {
         };
         if pod.map(|pod| &pod.template) != template {
             self.replace_pod(index, template.cloned());
-        } else if pod.is_some_and(|pod| pod.core.is_none() && node.bad_version != Some(pod.template.version)) {
-            // A pod of `bad_version` never gets here, which simulates an init container that keeps failing.
+        } else if pod.is_some_and(|pod| pod.core.is_none()) && !node.is_crashing() {
             self.run_init_containers(index);
         }
     }
@@ -170,7 +170,8 @@ impl World {
         }
         let now = self.now;
         let instance = &mut self.instances[index];
-        let pod = instance.node.as_mut().unwrap().pod.as_mut().unwrap();
+        let node = instance.node.as_mut().unwrap();
+        let pod = node.pod.as_mut().unwrap();
         let data = &mut instance.pvc.as_mut().unwrap().data;
 
         // The pod keeps the key with which it rendered its config. Without a quorum set, it only reports that key.
@@ -228,6 +229,9 @@ impl World {
         started.earlier_keys = marker.earlier_keys(&public_key);
         data.marker = Some(marker);
         pod.start.started = Some((started, at(now)));
+        if node.crashing_version == Some(pod.template.version) {
+            return;
+        }
 
         // stellar-core discards a saved vote that was signed with another key.
         data.vote.take_if(|vote| vote.key != key);

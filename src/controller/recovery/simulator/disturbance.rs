@@ -56,6 +56,10 @@ pub(super) enum Disturbance {
     NewSeeds(Who),
     /// Changes the spec of all validators, which starts a rollout.
     Restart,
+    /// Gives a healthy network a version with which no pod can start.
+    MissingImage,
+    /// Gives a healthy network a version with which stellar-core crashes.
+    CrashingVersion,
     TakeSnapshots(Who),
     /// Recreates the StellarNodes with new PVCs from the snapshots (docs/snapshots.md, "Restore").
     Restore(Who),
@@ -128,6 +132,8 @@ impl fmt::Display for Disturbance {
             Self::Create(who) => write!(f, "apply the StellarNodes of {who}"),
             Self::NewSeeds(who) => write!(f, "restart {who} with new seeds"),
             Self::Restart => f.write_str("change the spec of all validators"),
+            Self::MissingImage => f.write_str("give all validators an image that does not exist"),
+            Self::CrashingVersion => f.write_str("give all validators a version that crashes"),
             Self::TakeSnapshots(who) => write!(f, "take snapshots of {who}"),
             Self::Restore(who) => write!(f, "restore the StellarNodes and claims of {who} from older snapshots"),
             Self::ReplaceClaims(who) => write!(f, "suspend {who}, restore their claims, and resume them"),
@@ -216,6 +222,8 @@ impl World {
             D::Create(who) => self.for_selected(who, Self::create),
             D::NewSeeds(who) => self.for_selected(who, Self::new_seed),
             D::Restart => self.for_each_member(Self::restart),
+            D::MissingImage => self.break_spec(|node| node.bad_version = Some(node.version)),
+            D::CrashingVersion => self.break_spec(|node| node.crashing_version = Some(node.version)),
             D::TakeSnapshots(who) => self.for_selected(who, Self::take_snapshot),
             D::Restore(who) => {
                 self.for_selected(who, Self::delete);
@@ -370,6 +378,24 @@ impl World {
     /// Changes the spec, so that the operator restarts the validator.
     pub(super) fn restart(&mut self, index: usize) {
         self.edit(index, |node| node.version += 1);
+    }
+
+    /// Starts a rollout of a broken version. A change during an outage would be a repair, which may reach every validator.
+    fn break_spec(&mut self, mark_as_broken: impl Fn(&mut Node)) {
+        let has_broken_spec = self.active_nodes().any(|node| node.is_broken_by(node.version));
+        if !self.all_vote() || has_broken_spec {
+            return;
+        }
+
+        self.for_each_member(|world, index| {
+            world.restart(index);
+            world.edit(index, &mark_as_broken);
+        });
+        self.tick();
+    }
+
+    pub(super) fn revert(&mut self, index: usize) {
+        self.edit(index, |node| node.version -= u32::from(node.is_broken_by(node.version)));
     }
 
     pub(super) fn take_snapshot(&mut self, index: usize) {

@@ -162,6 +162,13 @@ impl Fingerprint<'_> {
             let is_given_back = node.is_some_and(|node| node.given_back == Some(slot.since));
             self.add_flags(&[slot.voting, names_current_node, names_current_pod, is_given_back]);
         }
+
+        let record = &self.world.rollout;
+        for entry in record.changed.iter().chain(&record.repairs) {
+            self.add(super::operator::index_of(&entry.node.name) as u64);
+            self.add(entry.progress as u64);
+        }
+        self.add(record.held.len() as u64);
     }
 
     fn add_instance(&mut self, instance: &Instance) {
@@ -258,7 +265,13 @@ impl Fingerprint<'_> {
 
         if let Some(template) = self.add_presence(node.template.as_ref()) {
             self.add_set(template.set);
-            self.add_flags(&[template.version == node.version]);
+            self.add_flags(&[
+                template.version == node.version,
+                template.has_replaced_set,
+                node.bad_version == Some(node.version),
+                node.crashing_version == Some(node.version),
+                node.is_broken_by(template.version),
+            ]);
         }
         if let Some(status) = self.add_presence(node.recovery.as_ref()) {
             self.add_status(node, request.as_ref(), status);

@@ -2,7 +2,8 @@
 //!
 //! It runs the production planner and volume markers against a simulated cluster, applies sequences of failures and
 //! user actions, and checks that the network never forks (rule R13), can always be recovered by following the status
-//! (R14), and never overwrites an archive (R16). docs/architecture.md lists the rules.
+//! (R14), never overwrites an archive (R16), and spreads no failed change (R18).
+//! docs/architecture.md lists the rules.
 //!
 //! | module | purpose |
 //! |---|---|

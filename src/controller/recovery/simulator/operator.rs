@@ -17,6 +17,7 @@ use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::snapshot::{LastRestart, SlotLease};
 use crate::controller::model::volumes::Volumes;
 use crate::controller::observe::observed::Observed;
+use crate::controller::recovery::TemplateUpdate;
 use crate::controller::rollout::plan::Step;
 use crate::controller::samples::{self, at};
 use crate::crd::Network;
@@ -42,6 +43,10 @@ impl World {
         let identity_reports = BTreeMap::new();
         observed.record_responses(&polled_ledgers, &maintenance_reports, &identity_reports);
         observed.consumers.extend(self.consumer());
+        if self.lease.is_some() {
+            let lease = network().short_hash().to_owned();
+            observed.rollouts.insert(lease, Some(self.rollout.clone()));
+        }
 
         let namespaces = pvc_namespaces(&observed, &self.options).into_iter();
         let volumes = namespaces.map(|namespace| (namespace.to_owned(), self.volumes(namespace)));
@@ -109,12 +114,13 @@ impl World {
 
     /// Carries out the restart steps, and stores the Lease with its slots and the time each namespace was last served.
     fn write_slots(&mut self, plan: &Plan) {
-        for slots in plan.slots.values() {
+        for (lease, slots) in &plan.slots {
             for step in &slots.steps {
                 self.take_step(step, plan);
             }
 
             let Some(write) = &slots.write else { continue };
+            self.rollout = plan.rollout.records[lease].clone();
             self.lease = Some(SlotLease {
                 resource_version: Some("1".to_owned()),
                 readable: true,
@@ -128,13 +134,19 @@ impl World {
 
     fn take_step(&mut self, step: &Step, plan: &Plan) {
         match step {
-            Step::ApplyTemplate(slot) => self.apply_template(&slot.node, None),
+            Step::ApplyTemplate(slot) => self.update_template(&slot.node, TemplateUpdate::PendingChange, None),
             Step::Restart(slot) => {
+                let loads_only_set = self.roster().get(&slot.node).loads_only_quorum_set(slot.cause);
+                let desired_set = self.instances[index_of(&slot.node.name)].desired_set();
                 let Some(node) = self.begin_write(&slot.node) else {
                     return;
                 };
                 let template = node.template.as_mut().unwrap();
                 template.restarts += 1;
+                if loads_only_set {
+                    template.set = desired_set;
+                    template.has_replaced_set = true;
+                }
                 // A validator that restarts to fetch a checkpoint also gets a new volume name.
                 if let Some(volume) = plan.recovery.lagging.get(&slot.node) {
                     template.volume.clone_from(volume);
@@ -157,13 +169,34 @@ impl World {
         }
     }
 
-    /// Writes the template for the node's current spec. A new `volume` name makes the next pod's volume unverified.
-    fn apply_template(&mut self, id: &NodeId, volume: Option<&str>) {
-        let mut template = self.instances[index_of(&id.name)].desired_template();
-        template.volume = volume.map_or(template.volume, str::to_owned);
-        if let Some(node) = self.begin_write(id) {
-            node.template = Some(template);
+    /// Writes the node's template. A new `volume` name makes the next pod's volume unverified.
+    fn update_template(&mut self, id: &NodeId, update: TemplateUpdate, volume: Option<&str>) {
+        let desired = self.instances[index_of(&id.name)].desired_template();
+        let is_broken_elsewhere = self
+            .instances
+            .iter()
+            .filter_map(|other| other.node.as_ref())
+            .any(|other| {
+                let version = other.template.as_ref().map(|template| template.version);
+                version == Some(desired.version) && other.is_broken_by(desired.version)
+            });
+        let Some(node) = self.begin_write(id) else { return };
+
+        let template = node.template.as_mut().unwrap();
+        let old_version = template.version;
+        match update {
+            TemplateUpdate::Keep => {}
+            TemplateUpdate::QuorumSet => {
+                template.set = desired.set;
+                template.has_replaced_set = true;
+            }
+            TemplateUpdate::PendingChange => *template = desired,
         }
+        if let Some(volume) = volume {
+            volume.clone_into(&mut template.volume);
+        }
+
+        self.has_spread_change |= is_broken_elsewhere && template.version != old_version;
     }
 
     fn write_permits_and_stops(&mut self, plan: &Plan) {
@@ -176,7 +209,7 @@ impl World {
         }
 
         for stop in &plan.recovery.stops {
-            self.apply_template(&stop.node, Some(&stop.volume));
+            self.update_template(&stop.node, stop.template, Some(&stop.volume));
             self.die_if_due();
         }
     }

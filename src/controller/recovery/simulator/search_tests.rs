@@ -17,6 +17,7 @@ use super::fixtures::{COMMON, UNCOMMON};
 use super::oracle::Unseen;
 use super::search::{Bounds, search};
 use super::world::Sets::{Generated, Written};
+use crate::controller::disabled_checks::{DISABLED, Safeguard};
 use crate::controller::recovery::start_gate::{Clause, REMOVED};
 use crate::util::exhaustive::is_exhaustive;
 
@@ -54,6 +55,21 @@ const BACKUP_DISTURBANCES: &[Disturbance] = &[
     Decline,
 ];
 
+/// A rollout that fails, and the disturbances that start a recovery or change the quorum set meanwhile.
+const FAILED_ROLLOUT_DISTURBANCES: &[Disturbance] = &[
+    MissingImage,
+    CrashingVersion,
+    Wipe(Last),
+    Wipe(All),
+    LosePods(All),
+    LoseMachines(Last),
+    Partition(Half),
+    Suspend(First),
+    Delete(Last),
+    Recover,
+];
+
+const ROLLING_OUT: &[Network] = &[Running(4, Generated), Running(4, Written), Running(3, Generated)];
 const BACKED_UP: &[Network] = &[BackedUp(4, Generated), BackedUp(1, Written)];
 const PUBLISHING: &[Network] = &[Publishing(4, Generated), Publishing(1, Written)];
 
@@ -146,6 +162,7 @@ fn short_search_finds_no_fork_or_unrecoverable_halt() {
             jobs(NETWORKS, &[COMMON, UNCOMMON], up_to(1)),
             jobs(PUBLISHING, &[ARCHIVE_DISTURBANCES], up_to(2)),
             jobs(BACKED_UP, &[BACKUP_DISTURBANCES], up_to(2)),
+            jobs(ROLLING_OUT, &[FAILED_ROLLOUT_DISTURBANCES], up_to(2)),
             jobs(&[WithRpc(Generated), WithRpc(Written)], &[COMMON, UNCOMMON], up_to(1)),
         ]);
     } else {
@@ -177,6 +194,7 @@ fn medium_search_finds_no_fork_or_unrecoverable_halt() {
         jobs(&large, &[COMMON], up_to(3)),
         jobs(PUBLISHING, &[ARCHIVE_DISTURBANCES], up_to(3)),
         jobs(BACKED_UP, &[BACKUP_DISTURBANCES], up_to(3)),
+        jobs(ROLLING_OUT, &[FAILED_ROLLOUT_DISTURBANCES], up_to(3)),
         jobs(&[WithRpc(Generated), WithRpc(Written)], &[COMMON], up_to(2)),
         jobs(&[WithTenant(Written)], &[COMMON], up_to(3)),
         jobs(SMALL_NETWORKS, &[COMMON], up_to(3)),
@@ -198,8 +216,21 @@ fn long_search_finds_no_fork_or_unrecoverable_halt() {
         jobs(NETWORKS, &[COMMON], up_to(3)),
         jobs(NETWORKS, &[COMMON], up_to_with_midway(2)),
         jobs(BACKED_UP, &[BACKUP_DISTURBANCES], up_to_with_midway(2)),
+        jobs(ROLLING_OUT, &[FAILED_ROLLOUT_DISTURBANCES], up_to_with_midway(2)),
         jobs(&[WithRpc(Generated)], &[COMMON], up_to_with_midway(2)),
     ]);
+}
+
+#[test]
+fn search_finds_spread_if_recovery_replaces_stored_templates() {
+    let world = Running(4, Generated).world();
+    DISABLED.set(&[Safeguard::StoredTemplate]);
+
+    let outcome = search(world, &[CrashingVersion, Wipe(Last)], up_to(2));
+
+    DISABLED.set(&[]);
+    let violation = outcome.violation.expect("a violation").to_string();
+    assert!(violation.contains("(R18)"), "{violation}");
 }
 
 /// Returns a network and a few disturbances with which the search finds a violation if this safety check is disabled.

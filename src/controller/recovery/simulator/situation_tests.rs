@@ -24,6 +24,7 @@ use super::user::Remedy::{
 use super::world::Sets::{Generated, Written};
 use super::world::World;
 use crate::controller::model::ledger_condition::LedgerReason;
+use crate::controller::model::options::RestartMode;
 use crate::crd::{RecoveryPhase, RecoveryPlan, RecoveryStatus};
 
 /// Runs `stellar-operator recover`, which shows a plan and asks the user to confirm it.
@@ -69,6 +70,11 @@ impl World {
     fn assert_keeps(self, ledger: LedgerId) -> Self {
         assert!(self.oracle.is_canonical(ledger), "{}", self.describe());
         self
+    }
+
+    fn template_versions(&self) -> Vec<u32> {
+        let templates = self.active_nodes().filter_map(|node| node.template.as_ref());
+        templates.map(|template| template.version).collect()
     }
 
     fn snapshot_ledger(&self, index: usize) -> LedgerId {
@@ -834,6 +840,95 @@ fn corrected_spec_replaces_blocked_pod_during_a_comparison() {
         // `Restart` changes the spec, which replaces the bad version.
         world.after(&[Restart]).assert_recovers_with(&[]);
     }
+}
+
+#[test]
+fn recovery_keeps_stored_templates_beside_a_failed_change() {
+    for sets in [Generated, Written] {
+        for (change, loss) in [
+            (CrashingVersion, Wipe(Last)),
+            (MissingImage, Wipe(Last)),
+            (CrashingVersion, Wipe(All)),
+        ] {
+            print_case((sets, change, loss));
+
+            let world = Running(4, sets)
+                .world()
+                .after(&[change])
+                .after(&[loss])
+                .after(&[Recover]);
+
+            assert_eq!(world.template_versions(), [1, 0, 0, 0]);
+            assert_eq!(world.assert_recovers().template_versions(), [0; 4]);
+        }
+    }
+}
+
+#[test]
+fn halt_names_the_failed_change() {
+    let world = Running(4, Generated)
+        .world()
+        .after(&[MissingImage])
+        .after(&[Wipe(Last)]);
+
+    let message = world.ledger_message(1);
+
+    assert!(
+        message.starts_with("stellar/v0 got a changed pod template"),
+        "{message}"
+    );
+}
+
+#[test]
+fn comparison_applies_a_held_change_to_one_stuck_pod_at_a_time() {
+    let mut world = Running(4, Generated).world().after(&[PauseRestarts, Restart]);
+    for node in world.instances.iter_mut().filter_map(|instance| instance.node.as_mut()) {
+        node.bad_version = Some(0);
+    }
+    let mut world = world.after(&[Wipe(All), Recover]);
+    assert_eq!(world.template_versions(), [0; 4], "during the pause");
+
+    world.faults.is_paused = false;
+    for _ in 0..30 {
+        world.tick();
+
+        let changed = world.template_versions().iter().sum::<u32>() as usize;
+        let pods = world.instances.iter().filter_map(|instance| instance.pod());
+        let reported = pods.filter(|pod| pod.start.report.is_some()).count();
+        assert!(changed <= reported + 1, "{}", world.describe());
+    }
+    assert_eq!(world.template_versions(), [1; 4]);
+}
+
+#[test]
+fn confirmed_plan_approves_its_restarts_but_no_pending_change() {
+    let mut world = Running(4, Generated).world();
+    world.options.restart = RestartMode::Manual;
+
+    let world = world.after(&[Restart]).after(&[Wipe(AllButLast)]).assert_recovers();
+
+    // `assert_recovers` requires each follower to have restarted with its own quorum set.
+    assert_eq!(world.template_versions(), [0; 4]);
+}
+
+#[test]
+fn follower_without_a_plan_restarts_only_after_approval() {
+    let mut world = Growing(Written).world();
+    world.options.restart = RestartMode::Manual;
+
+    let world = world.after(&[Grow]);
+
+    let waiting: Vec<String> = world
+        .plan()
+        .slots
+        .into_values()
+        .flat_map(|slots| slots.waiting.into_values())
+        .collect();
+    assert!(!waiting.is_empty() && !world.all_vote(), "{}", world.describe());
+    assert!(
+        waiting.iter().all(|wait| wait.contains("approve-restart")),
+        "{waiting:?}"
+    );
 }
 
 #[test]

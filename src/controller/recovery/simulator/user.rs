@@ -21,6 +21,7 @@ use super::rpc::Rpc;
 use super::world::{Instance, Node, Operator, World};
 use crate::controller::model::ledger_condition::{LedgerReason, recover_command};
 use crate::controller::recovery::split::SAME_SET_HINT;
+use crate::controller::rollout::wait::REVERT_ADVICE;
 use crate::crd::RecoveryPhase;
 use crate::labels;
 
@@ -54,6 +55,7 @@ pub(super) enum Remedy {
     MoveArchives,
     ReadArchivesAgain,
     Reset,
+    Revert,
 }
 
 impl fmt::Display for Remedy {
@@ -68,6 +70,7 @@ impl fmt::Display for Remedy {
             Self::MoveArchives => "give the archives new paths",
             Self::ReadArchivesAgain => "delete the pods that could not read their archives",
             Self::Reset => "run reset",
+            Self::Revert => "revert the change",
             Self::Recover => "run recover",
             Self::SuspendFollowers => "suspend the followers, run recover, and resume them once the others vote",
             Self::GiveUpAHistory => "wipe the volumes of the history that is given up",
@@ -225,8 +228,27 @@ impl World {
             .or_else(|| self.remedy_for_consensus(&nodes))
     }
 
+    /// Returns `true` if a status blames a broken version that the user has yet to revert.
+    ///
+    /// During a halt or a comparison, the user follows the `Ledger` condition. Otherwise, `PodBlocked` shows the crash.
+    fn is_told_to_revert(&self) -> bool {
+        self.active_nodes().any(|node| {
+            let is_blamed = match &node.condition {
+                Some(condition) if matches!(condition.reason, LedgerReason::Halted | LedgerReason::Comparing) => {
+                    condition.message.contains(REVERT_ADVICE)
+                }
+                _ => node.is_crashing(),
+            };
+            is_blamed && node.is_broken_by(node.version)
+        })
+    }
+
     fn remedy_for_configuration(&self, nodes: &[&Node]) -> Option<Remedy> {
-        if any_with_reason(nodes, LedgerReason::ArchiveAhead) || any_with_reason(nodes, LedgerReason::ForeignArchive) {
+        if self.is_told_to_revert() {
+            Some(Remedy::Revert)
+        } else if any_with_reason(nodes, LedgerReason::ArchiveAhead)
+            || any_with_reason(nodes, LedgerReason::ForeignArchive)
+        {
             Some(Remedy::MoveArchives)
         } else if any_with_reason(nodes, LedgerReason::ArchiveUnreadable) {
             Some(Remedy::ReadArchivesAgain)
@@ -297,6 +319,7 @@ impl World {
     pub(super) fn apply_remedy(&mut self, remedy: Remedy) {
         match remedy {
             Remedy::Confirm { .. } => self.confirm(),
+            Remedy::Revert => self.for_each_member(Self::revert),
             Remedy::EditSets => {
                 self.end_recover();
                 let present = self

@@ -15,6 +15,7 @@ use super::rpc::Rpc;
 use super::user::Task;
 use crate::controller::model::ledger_condition::LedgerCondition;
 use crate::controller::model::options::{Options, RestartMode};
+use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::snapshot::{LastRestart, ListId, MemberRecord, SharedList, SlotLease};
 use crate::controller::model::starts::StartState;
 use crate::controller::model::volumes::LedgerRecord;
@@ -76,6 +77,8 @@ pub(super) struct Template {
     pub(super) volume: String,
     /// Incremented by the operator to restart the pod without any other change.
     pub(super) restarts: usize,
+    /// Whether the operator has replaced only the quorum set, so that the template matches no spec.
+    pub(super) has_replaced_set: bool,
 }
 
 /// A stellar-core process.
@@ -118,6 +121,8 @@ pub(super) struct Node {
     pub(super) version: u32,
     /// The version with which an init container keeps failing.
     pub(super) bad_version: Option<u32>,
+    /// The version with which the init containers succeed, and stellar-core keeps crashing.
+    pub(super) crashing_version: Option<u32>,
     /// The `stellar.org/approve-restart` annotation.
     pub(super) approved: Option<String>,
     /// The `stellar.org/recover` annotation.
@@ -146,6 +151,20 @@ pub(super) struct Node {
     /// The start time of the restart slot that the node last returned unused.
     pub(super) given_back: Option<jiff::Timestamp>,
     pub(super) pod: Option<Pod>,
+}
+
+impl Node {
+    pub(super) fn is_broken_by(&self, version: u32) -> bool {
+        [self.bad_version, self.crashing_version].contains(&Some(version))
+    }
+
+    /// Returns `true` if one of the pod's containers is in a crash loop.
+    pub(super) fn is_crashing(&self) -> bool {
+        self.pod.as_ref().is_some_and(|pod| {
+            let version = Some(pod.template.version);
+            self.bad_version == version || (self.crashing_version == version && pod.start.started.is_some())
+        })
+    }
 }
 
 /// The part that an [`Instance`] plays in the simulation.
@@ -237,6 +256,10 @@ pub(super) struct World {
     pub(super) rpc: Option<Rpc>,
     pub(super) lists: BTreeMap<ListId, SharedList>,
     pub(super) lease: Option<SlotLease>,
+    /// The rollout record in that Lease.
+    pub(super) rollout: RolloutRecord,
+    /// Whether the operator has given a broken version to a second validator (rule R18).
+    pub(super) has_spread_change: bool,
     pub(super) options: Options,
     /// When the operator has asked to plan again.
     pub(super) requeue_at: Option<i64>,
@@ -312,6 +335,8 @@ impl World {
             rpc: None,
             lists: BTreeMap::new(),
             lease: None,
+            rollout: RolloutRecord::default(),
+            has_spread_change: false,
             options: Options {
                 restart: RestartMode::Live,
                 min_ready: tick,

@@ -22,7 +22,7 @@ use crate::controller::rollout::record::{self, Outcome};
 /// A pod that is merely slow, as during an image pull, reports no failure.
 pub(in crate::controller::rollout) fn fails_to_start(gate: &Gate<'_>, validator: &Validator) -> bool {
     #[cfg(test)]
-    if crate::controller::disabled_checks::is_disabled("release") {
+    if crate::controller::disabled_checks::Safeguard::Release.is_disabled() {
         return false;
     }
 
@@ -48,7 +48,8 @@ pub(super) fn release_time(gate: &Gate<'_>, validator: &Validator) -> Option<Tim
     if !fails_to_start(gate, validator) {
         return None;
     }
-    Some(later(validator.stopped_at()?, BLOCKED_POD_TIMEOUT))
+    let failing_since = record::held_change(gate, validator)?.failing_since?;
+    Some(later(failing_since, BLOCKED_POD_TIMEOUT))
 }
 
 /// Refuses a restart that keeps an outdated template, once such a template has failed to start in the group.
@@ -76,7 +77,7 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// that [`check`] refuses could end those waits.
 pub(super) fn is_being_replaced(stop: &Stop<'_, '_>) -> bool {
     #[cfg(test)]
-    if crate::controller::disabled_checks::is_disabled("replace old template") {
+    if crate::controller::disabled_checks::Safeguard::ReplaceOldTemplate.is_disabled() {
         return false;
     }
 

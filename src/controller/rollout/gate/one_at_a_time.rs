@@ -10,10 +10,10 @@
 //! holder was voting and is still down, the slot can also count towards `--max-unavailable` in other groups.
 //!
 //! Slots are stored in one Lease per network. A *budget* is a group's PodDisruptionBudget, and is *closed* while it
-//! allows no eviction. A *repair* replaces a broken user-managed pod whose template the user has reverted or corrected.
+//! allows no eviction.
 
 use super::stop::{Purpose, Stop};
-use super::{Refusal, Remedy};
+use super::{Refusal, Remedy, failed_change, held_change};
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
 use crate::controller::rollout::observers::VoteStatus;
 use crate::controller::rollout::unavailable::others_down_for_restart;
@@ -21,10 +21,10 @@ use crate::peers::NodeId;
 
 /// Refuses a restart while another restart in the group is past its deadline.
 pub(super) fn stalled_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // The stalled validator may be unable to vote until this validator is reconnected or repaired, so waiting could
-    // deadlock. A reconnecting validator has no vote to lose. A repair that may cost a vote
-    // (`Stop::is_repair_of_a_voter`) must still pass the checks in `quorum`.
-    if stop.is_reconnecting() || stop.is_repair() {
+    // The stalled validator may be unable to vote until this validator is reconnected or replaced, so waiting could
+    // deadlock. A reconnecting validator has no vote to lose. A replacement that may cost a vote
+    // (`Stop::replaces_unconfirmed_voter`) must still pass the checks in `quorum`.
+    if stop.is_reconnecting() || stop.replaces_broken_pod() {
         return None;
     }
 
@@ -34,7 +34,12 @@ pub(super) fn stalled_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
         .find(|slot| stop.list.includes(&slot.group) && stop.is_overdue(slot))?;
     let holder = describe_holder(stop, stalled);
     let message = format!("the restart of {holder} has not ended within its deadline: check that validator's pod");
-    Some(Refusal::waiting(message, Remedy::Wait))
+
+    // In a halt, the holder yields its slot once the user has released this validator's held change.
+    let held_change = held_change::keep_holding(stop).filter(|_| stop.is_group_halted() && !stop.is_overridden());
+    failed_change::check_failures(stop)
+        .or(held_change)
+        .or_else(|| Some(Refusal::waiting(message, Remedy::Wait)))
 }
 
 /// Refuses a restart if the network has no slot left, and an eviction if a voter of the group holds a slot.
@@ -124,8 +129,8 @@ fn blocking_slot_in_other_lease<'a>(stop: &Stop<'_, 'a>, current_lease: &str) ->
             if slot.uid == stop.validator.uid {
                 return true;
             }
-            // A's restart may have stalled because A has no quorum without the broken B, so B's repair must not wait.
-            if stop.is_repair() && stop.is_overdue(slot) {
+            // A's restart may have stalled because A has no quorum without the broken B, so B's replacement must not wait.
+            if stop.replaces_broken_pod() && stop.is_overdue(slot) {
                 return false;
             }
             slot.group == *stop.list.id
@@ -220,8 +225,11 @@ pub(super) fn stalled_or_about_to_stop(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'st
 }
 
 fn wait_for_slot(stop: &Stop<'_, '_>, slot: &Slot) -> Refusal {
-    let holder = describe_holder(stop, slot);
-    Refusal::waiting(format!("{holder} holds the restart slot"), Remedy::Wait)
+    // A failed change is the better explanation, because it has a remedy.
+    failed_change::check_failures(stop).unwrap_or_else(|| {
+        let holder = describe_holder(stop, slot);
+        Refusal::waiting(format!("{holder} holds the restart slot"), Remedy::Wait)
+    })
 }
 
 /// Names the holder of `slot`. Adds an explanation if something other than readiness keeps the slot from ending.

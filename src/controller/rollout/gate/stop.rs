@@ -172,7 +172,7 @@ impl<'s, 'a> Stop<'s, 'a> {
     }
 
     /// Returns `true` if the restart replaces a broken user-managed pod whose template has been reverted or corrected.
-    pub(super) fn is_repair(&self) -> bool {
+    pub(super) fn replaces_broken_pod(&self) -> bool {
         !self.is_eviction()
             && self
                 .user_managed
@@ -196,8 +196,8 @@ impl<'s, 'a> Stop<'s, 'a> {
 
     /// Returns `true` if the restart is a repair, but may cost a vote: the pod is in sync, and counts as broken only
     /// because the user has not confirmed its key.
-    pub(super) fn is_repair_of_a_voter(&self) -> bool {
-        self.is_repair() && self.user_managed.is_some_and(|pod| pod.votes_with_unconfirmed_key())
+    pub(super) fn replaces_unconfirmed_voter(&self) -> bool {
+        self.replaces_broken_pod() && self.user_managed.is_some_and(|pod| pod.votes_with_unconfirmed_key())
     }
 
     /// Returns `true` if the validator is not voting, and the stop may fix that.

@@ -14,7 +14,7 @@ use crate::controller::model::options::AddressMode;
 use crate::controller::model::snapshot::{Cause, Validator};
 use crate::controller::model::times::is_credible;
 use crate::controller::peering::groups::Member;
-use crate::controller::rollout::wait::{link_hash, restartable, wait_if_peer_port_closed};
+use crate::controller::rollout::wait::{link_hash, restartable, wait_for_user, wait_if_peer_port_closed};
 
 impl<'a> Context<'a> {
     /// Returns the disconnected members that the operator can reconnect with a restart, in restart order.
@@ -36,7 +36,7 @@ impl<'a> Context<'a> {
 
         // Members that cannot restart now go last, so that they do not block the others (rule R2).
         disconnected.sort_by_cached_key(|validator| {
-            self.wait_for_user(validator, &link_hash(validator)).is_some()
+            wait_for_user(self.snapshot, self.options, validator, Some(&link_hash(validator))).is_some()
                 || wait_if_peer_port_closed(validator).is_some()
                 || self.limit_reconnect_restarts(validator).is_some()
         });

@@ -1,4 +1,4 @@
-//! Remembers the spec changes that were waiting while their validator voted.
+//! Remembers the changes that were waiting while their validator voted.
 //!
 //! A change to a validator that is not voting normally goes ahead at once, because it may be a repair. But suppose that
 //! A's change is waiting, and B's failure halts the network. A stops voting, so its change now looks like a
@@ -6,8 +6,8 @@
 //!
 //! This module therefore records the change while A still votes, and the gate's `keep_holding` check reads the entry.
 //!
-//! An entry names the change by the hash of the new spec (`update.to`). An edit during the outage has a different hash,
-//! and so still counts as a repair.
+//! Only a new spec replaces a held change with a repair, so an entry has the hash of the pending spec (`update.to`). A
+//! requested restart or another program's edit is held along with whatever else is waiting.
 //!
 //! `lease` is the key of the network's Lease, which stores the rollout record. A group *may be incomplete* if its
 //! namespace is not synced or has an unreadable node. Such a group keeps its stored entries.
@@ -16,18 +16,29 @@ use super::{MAX_ENTRIES, may_be_incomplete, stored_record};
 use crate::controller::model::rollout::HeldChange;
 use crate::controller::model::snapshot::{Cause, Validator};
 use crate::controller::peering::groups::Group;
-use crate::controller::rollout::gate::{Change, Gate};
+use crate::controller::rollout::gate::{Change, Gate, old_template};
 
-/// Returns `true` if the validator's pending spec change was already being held back while the validator voted.
+/// Returns `true` if the validator's pending change was already being held back while the validator voted.
 pub(crate) fn was_held_while_voting(gate: &Gate<'_>, validator: &Validator) -> bool {
-    let record = stored_record(gate, validator.network.short_hash());
-    let (Some(record), Some(update)) = (record, &gate.details(validator).pending_update) else {
-        return false;
+    held_change(gate, validator).is_some()
+}
+
+/// Returns the stored entry for the validator's pending change.
+pub(crate) fn held_change<'a>(gate: &Gate<'a>, validator: &Validator) -> Option<&'a HeldChange> {
+    let record = stored_record(gate, validator.network.short_hash())?;
+    let entry = record.held.iter().find(|held| held.uid == validator.uid)?;
+
+    let is_same_change = match pending_spec(gate, validator) {
+        Some(hash) => entry.hash == hash,
+        None => validator.has_pending_change(),
     };
-    record
-        .held
-        .iter()
-        .any(|held| held.uid == validator.uid && held.hash == update.to)
+    is_same_change.then_some(entry)
+}
+
+/// Returns the hash of the validator's new spec, if more than its peers and quorum set have changed.
+fn pending_spec<'a>(gate: &Gate<'a>, validator: &Validator) -> Option<&'a str> {
+    let update = gate.observed.roster.get(&validator.id).pending_update.as_ref()?;
+    (gate.classify_change(validator, Cause::SpecChanged) == Change::Template).then_some(&update.to)
 }
 
 /// Builds the record's list of held changes, with at most `MAX_ENTRIES` for each namespace.
@@ -62,15 +73,28 @@ pub(super) fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
 ///
 /// Only a voter gets a new entry. A validator that has stopped voting can only keep the entry that it has.
 fn held_entry(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> Option<HeldChange> {
-    let update = gate.observed.roster.get(&validator.id).pending_update.as_ref()?;
-    let was_pending_while_voting = validator.is_voting() || was_held_while_voting(gate, validator);
-    if !was_pending_while_voting || gate.classify_change(validator, Cause::SpecChanged) != Change::Template {
+    let spec_hash = pending_spec(gate, validator);
+    let details = gate.observed.roster.get(&validator.id);
+    let is_request = validator.has_pending_change() && details.pending_update.is_none();
+    #[cfg(test)]
+    let is_request = is_request && !crate::controller::disabled_checks::Safeguard::HeldRequest.is_disabled();
+    if spec_hash.is_none() && !is_request && !details.has_waiting_edit {
         return None;
     }
 
+    let stored = held_change(gate, validator);
+    if !validator.is_voting() && stored.is_none() {
+        return None;
+    }
+
+    let failing_since = match stored.and_then(|stored| stored.failing_since) {
+        Some(since) if !validator.serves_peer_port() => Some(since),
+        _ => old_template::fails_to_start(gate, validator).then_some(gate.snapshot.now),
+    };
     Some(HeldChange {
         group: group.id.clone(),
         uid: validator.uid.clone(),
-        hash: update.to.clone(),
+        hash: spec_hash.unwrap_or_default().to_owned(),
+        failing_since,
     })
 }

@@ -5,6 +5,8 @@
 //!
 //! - The holder was already down, and its new template is not why it is stuck.
 //! - The other validator cannot start either, and so has nothing to lose.
+//!
+//! Even then, the gate must allow the other validator's change despite the holder's failure (rule R18).
 
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
@@ -17,7 +19,7 @@ impl Planner<'_, '_> {
     /// Returns `true` if the holder is stuck, and should give its slot to another validator of its group.
     pub(super) fn yields_while_stuck(&mut self, slot: &Slot, holder: &Validator) -> bool {
         #[cfg(test)]
-        if crate::controller::disabled_checks::is_disabled("stuck repair") {
+        if crate::controller::disabled_checks::Safeguard::StuckRepair.is_disabled() {
             return false;
         }
 
@@ -30,18 +32,14 @@ impl Planner<'_, '_> {
         }
 
         let is_template_blameless = !slot.holder_was_voting() && self.is_stuck_with_any_template(slot, holder);
-        // An outage of the storage or the registry keeps every pod from starting. If releasing a held change has not
-        // helped the holder, no other held change follows.
-        let has_release_failed = self.got_released_change(holder);
 
         let validators = group.validators.iter().chain(&group.remote_members);
         validators
             .filter(|other| other.uid != holder.uid && !other.is_voting())
             .any(|other| {
                 let is_harmless = is_template_blameless || old_template::fails_to_start(self.gate, other);
-                let repeats_release = has_release_failed && record::was_held_while_voting(self.gate, other);
                 let checks = [FAILED_CHANGE_CHECK, HELD_CHANGE_CHECK];
-                is_harmless && !repeats_release && self.only_lacks_slot(other, Cause::SpecChanged, &checks)
+                is_harmless && self.only_lacks_slot(other, Cause::SpecChanged, &checks)
             })
     }
 
@@ -56,8 +54,10 @@ impl Planner<'_, '_> {
             || record::pending_repairs(self.gate).any(|repair| repair.node == holder.id && repair.was_blocked)
     }
 
-    fn got_released_change(&self, holder: &Validator) -> bool {
-        record::pending_repairs(self.gate).any(|repair| repair.node == holder.id && repair.was_released)
-            || record::changed_validators(self.gate).any(|changed| changed.node == holder.id && changed.was_released)
+    /// Returns `true` if the holder's change has failed, and the user lets the rollout continue without the holder.
+    pub(super) fn is_given_up(&self, slot: &Slot, holder: &Validator) -> bool {
+        !holder.is_voting()
+            && record::all_entries(self.gate)
+                .any(|entry| record::was_changed_in(&entry, &[slot]) && record::is_approved(self.gate, &entry))
     }
 }

@@ -8,14 +8,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::controller::disabled_checks::is_disabled;
+use crate::controller::disabled_checks::Safeguard;
 use crate::controller::model::holder_ledger::{HolderLedger, HolderLedgers};
 use crate::controller::model::quorum_report::{QuorumReports, TrackedQuorumReport};
 use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
 use crate::controller::model::user_managed::LedgerRetention;
 use crate::controller::observe::observed::Observed;
 use crate::controller::simulator::api::Api;
-use crate::controller::simulator::disabled_checks::PVC_SAFEGUARD;
 use crate::controller::simulator::world::{World, time};
 
 impl World {
@@ -113,7 +112,7 @@ impl World {
 /// Turns off safeguards by falsifying their inputs, if a test has disabled them to prove that they are needed.
 fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
     // Pretend that every pod without a sidecar keeps its ledger, even if the pod has no PVC.
-    if is_disabled(PVC_SAFEGUARD) {
+    if Safeguard::PvcWithoutSidecar.is_disabled() {
         for record in &mut observed.roster.unlisted {
             if let Some(node) = &mut record.details.user_managed
                 && node.lacks_sidecar
@@ -125,7 +124,7 @@ fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
 
     // Suppose that A reports B as missing and then becomes unreachable. A's stale report normally vetoes restarts only
     // until B becomes Ready after `stale_since`. With `Timestamp::MAX`, that never happens.
-    if is_disabled("stale veto")
+    if Safeguard::StaleVeto.is_disabled()
         && let Some(reports) = &mut observed.quorum_reports
     {
         for report in reports.values_mut().flatten() {
@@ -137,7 +136,7 @@ fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
 
     // A validator normally loads a smaller generated quorum set first, and gets a pending spec change later. Without
     // `from`, the current template's spec hash, the operator cannot tell the two changes apart.
-    if is_disabled("shrink first") {
+    if Safeguard::ShrinkFirst.is_disabled() {
         for validator in &observed.snapshot.validators {
             if let Some(update) = &mut observed.roster.get_mut(&validator.id).pending_update {
                 Arc::make_mut(update).from = None;

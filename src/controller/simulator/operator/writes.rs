@@ -9,13 +9,15 @@ use serde_json::{Value, json};
 
 use crate::admission::join::fixtures::merge_at;
 use crate::controller::discovery::apply;
-use crate::controller::discovery::apply::quorum_set_restart::Patches;
+use crate::controller::discovery::apply::quorum_set_restart::{NewSet, Patches};
 use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};
 use crate::controller::discovery::order::Write;
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::model::snapshot::{ListId, Slot, Validator};
+use crate::controller::model::snapshot::{Cause, ListId, Slot, Validator};
+use crate::controller::model::template;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
+use crate::controller::peering::tally::recorded_set;
 use crate::controller::rollout::plan::Step;
 use crate::controller::simulator::api::Api;
 use crate::controller::simulator::kubelet::Program;
@@ -225,7 +227,9 @@ impl World {
             // A new generated quorum set and a spec change are both pending. This restart loads only the quorum set.
             let config = NodeId::new(&set.namespace, labels::config_map_name(&set.name));
             let config_map = self.api.configs.all[&config].parse();
-            let patches = Patches::new(&observed.snapshot, plan, slot, &config_map, stored.parse()).unwrap();
+            let new_set = NewSet::Generated(recorded_set(holder).unwrap());
+            let restart = apply::restart_patch(&observed.snapshot, plan, slot).unwrap();
+            let patches = Patches::new(new_set, &restart, &config_map, stored.parse()).unwrap();
 
             let mut patched = stored.to_json();
             json_patch::patch(&mut patched, &patches.stateful_set).unwrap();
@@ -234,11 +238,27 @@ impl World {
         } else if matches!(step, Step::Restart(_)) {
             let patch = apply::restart_patch(&observed.snapshot, plan, slot).unwrap();
             self.api.sets.patch(&set, &patch);
+        } else if template::next_edit(holder).is_some() {
+            let mut patched = stored.to_json();
+            let new_volume_name = None;
+            let patch = apply::edit_patch(&patched, holder.workload.as_ref().unwrap(), new_volume_name).unwrap();
+            json_patch::patch(&mut patched, &patch).unwrap();
+            self.api.sets.replace(&set, patched);
         } else if !slot.deletes_pod() {
             self.apply_template(&caches.nodes.all[&slot.node], &set);
         }
 
         let next_program = Program::from_metadata(&self.api.sets.all[&set]["spec"]["template"]["metadata"]);
+        let is_request = if slot.deletes_pod() {
+            self.is_up_to_date(&pod)
+        } else {
+            let [old, new] = [&stored, &self.api.sets.all[&set]].map(|set| &set["spec"]["template"]["metadata"]);
+            let keeps_spec = old["annotations"][labels::SPEC_HASH] == new["annotations"][labels::SPEC_HASH];
+            slot.cause == Cause::SpecChanged && keeps_spec
+        };
+        if is_request {
+            self.check_request(&pod);
+        }
         self.check_restart(&pod, slot, &next_program);
         if slot.deletes_pod() {
             self.delete(&pod);

@@ -1,13 +1,13 @@
 //! Checks that a bad version reaches one working validator at most (R18), and causes no lasting halt (R17).
 //!
-//! A validator *works* if it votes, or if a new pod with its current version could. Any other validator has nothing to
-//! lose. Harm needs an [`Excuse`], or `require` panics.
+//! A requested restart and another program's edit are judged like a bad version, because the new pod may load anything.
+//! All harm needs an [`Excuse`], or `require` panics.
 
 use super::{Excuse, LastRun};
 use crate::controller::model::options::QuorumGuard;
 use crate::controller::simulator::consensus::{Key, KeySet};
 use crate::controller::simulator::kubelet::Process;
-use crate::controller::simulator::world::{INITIAL_VERSION, PRIVATE, Version, World};
+use crate::controller::simulator::world::{PRIVATE, Version, World};
 use crate::labels;
 use crate::peers::NodeId;
 
@@ -16,6 +16,8 @@ use crate::peers::NodeId;
 pub(super) struct Victim {
     /// The key that the validator had before the update.
     key: Key,
+    /// The last bad version that the validator got.
+    version: Version,
     /// Whether the validator was voting when it got the version.
     was_voting: bool,
     /// Whether the validator has voted since then.
@@ -37,30 +39,51 @@ impl World {
             return;
         };
 
-        // With a higher `max_unavailable`, a second update may begin before the first has failed. `needs_majority`
-        // marks the tests in which any majority closes ledgers.
-        let rules_apply = self.operator.options.max_unavailable == 1 && !self.consensus.needs_majority;
         let is_voting = self.processes.get(pod).is_some_and(Process::votes);
         // Whether the change was pending while the validator voted. Otherwise, it is a repair made during an outage.
         let was_waiting = is_voting || run.waiting_version == Some(next);
-        let can_start = self.works(run.version) && !self.processes.get(pod).is_some_and(Process::lacks_config);
-        if rules_apply && (is_voting || can_start) {
-            self.check_spread(pod, &run, was_waiting);
-            if !is_voting {
-                self.check_non_voter_is_spared(pod, &run, was_waiting);
-            }
-        }
+        self.check_risky_change(pod, &run, was_waiting);
 
         if is_voting {
             self.tally.broken_voters.insert(pod.clone());
         }
-        self.tally.victims.entry(pod.clone()).or_insert(Victim {
+        let victim = self.tally.victims.entry(pod.clone()).or_insert(Victim {
             key: run.key,
+            version: next,
             was_voting: is_voting,
             has_voted: false,
             outlived_rollout: false,
             is_forgotten: false,
         });
+        victim.version = next;
+    }
+
+    /// Checks a restart that the user has requested, or that applies another program's edit.
+    pub(crate) fn check_request(&mut self, pod: &NodeId) {
+        if let Some(run) = self.hosts.get(pod).and_then(|host| host.last_run.clone()) {
+            let was_waiting = run.has_waiting_request || self.processes.get(pod).is_some_and(Process::votes);
+            self.check_risky_change(pod, &run, was_waiting);
+        }
+    }
+
+    fn check_risky_change(&mut self, pod: &NodeId, run: &LastRun, was_waiting: bool) {
+        // The search uses one slot and real quorum sets. With more slots, a second update may begin before the first has
+        // failed, and with `needs_majority` any majority closes ledgers.
+        if self.operator.options.max_unavailable > 1 || self.consensus.needs_majority {
+            return;
+        }
+
+        self.check_spread(pod, run, was_waiting);
+        if !self.processes.get(pod).is_some_and(Process::votes) {
+            self.check_non_voter_is_spared(pod, run, was_waiting);
+        }
+    }
+
+    /// Returns `true` if the validator does not vote, and a new pod with its current template could not either.
+    fn old_template_fails(&self, pod: &NodeId, run: &LastRun) -> bool {
+        let process = self.processes.get(pod);
+        let is_broken = self.tally.victims.contains_key(pod) || !self.works(run.version);
+        !process.is_some_and(Process::votes) && (is_broken || process.is_some_and(Process::lacks_config))
     }
 
     /// R17: a bad version does not reach a non-voter without which the halt would last. `spared` covers the voters.
@@ -77,8 +100,8 @@ impl World {
             Some(Excuse::MadeDuringOutage)
         } else if self.tally.overridden.contains(&manifest.id) {
             Some(Excuse::Approved)
-        } else if run.version != INITIAL_VERSION {
-            Some(Excuse::EarlierChange)
+        } else if self.old_template_fails(pod, run) {
+            Some(Excuse::OldTemplateFails)
         } else {
             let stopping = KeySet::single(run.key);
             let present = self.able_keys().union(stopping);
@@ -110,7 +133,8 @@ impl World {
         let is_overridden = self
             .find_manifest(run.key)
             .is_some_and(|manifest| self.tally.overridden.contains(&manifest.id));
-        let is_voting = self.processes.get(pod).is_some_and(Process::votes);
+        let has_nothing_to_lose = self.old_template_fails(pod, run);
+        let is_already_broken = self.tally.victims.contains_key(pod) || !run.version.is_good();
         let other_keys = run.quorum_set.keys().without(KeySet::single(run.key));
         let is_always_needed = !run.quorum_set.is_met_by(other_keys);
         let mut excuses = Vec::new();
@@ -122,14 +146,17 @@ impl World {
 
             // A validator that has been down throughout shows nothing about the version.
             let shows_nothing = !victim.was_voting && !victim.has_voted;
+            // The victim runs, and may only lack this validator's vote.
+            let may_lack_quorum =
+                victim.version != Version::Crashing && (!was_waiting || victim.has_voted || !victim.was_voting);
             let excuse = if !victim.was_voting && !was_waiting {
                 Some(Excuse::MadeDuringOutage)
             } else if shows_nothing && is_overridden {
                 Some(Excuse::Approved)
             } else if shows_nothing && self.has_quorum_without(run) {
                 Some(Excuse::SparesBoth)
-            } else if shows_nothing && run.version != INITIAL_VERSION && !is_voting {
-                Some(Excuse::EarlierChange)
+            } else if has_nothing_to_lose && (is_already_broken || may_lack_quorum) {
+                Some(Excuse::OldTemplateFails)
             } else if shows_nothing && is_always_needed {
                 Some(Excuse::WaitingCannotHelp)
             } else {
@@ -222,6 +249,7 @@ impl World {
         }
         for run in self.hosts.values_mut().filter_map(|host| host.last_run.as_mut()) {
             run.waiting_version = None;
+            run.has_waiting_request = false;
         }
     }
 }

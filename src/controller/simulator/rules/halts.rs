@@ -62,7 +62,7 @@ impl World {
             if !reports_hang {
                 return Some(Excuse::NoObserver);
             }
-            return (version != INITIAL_VERSION).then_some(Excuse::EarlierChange);
+            return (version != INITIAL_VERSION).then_some(Excuse::ChangedVersionHangs);
         }
 
         // A held change is no repair, and is released only if the old template fails to start. A member of an

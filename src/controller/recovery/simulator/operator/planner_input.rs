@@ -10,13 +10,14 @@ use super::network;
 use crate::controller::model::conditions::PodBlocked;
 use crate::controller::model::deleted_pvc::DeletedPvc;
 use crate::controller::model::quorum::MadeQuorum;
+use crate::controller::model::rollout::{PendingUpdate, SetChange};
 use crate::controller::model::roster::{Roster, VolumeState};
 use crate::controller::model::snapshot::{self, Blocked, Snapshot, Validator, Workload};
 use crate::controller::model::starts::ComparisonRequest;
 use crate::controller::model::volumes::Volume;
 use crate::controller::recovery::simulator::keys::{KeySet, PERCENT};
 use crate::controller::recovery::simulator::world::{
-    Kind, LOCAL_NAMESPACE, Node, Pod, REMOTE_NAMESPACE, Template, World,
+    Instance, Kind, LOCAL_NAMESPACE, Node, Pod, REMOTE_NAMESPACE, Template, World,
 };
 use crate::controller::samples::{self, at, list_id};
 use crate::crd::PeerGroup;
@@ -29,7 +30,7 @@ fn name(index: usize) -> String {
 
 fn spec_hash(quorum_set: Option<KeySet>, version: u32) -> String {
     let KeySet(key_mask) = quorum_set.unwrap_or_default();
-    format!("{key_mask}.{version}")
+    format!("{key_mask}-{version}")
 }
 
 fn revision(template: &Template) -> String {
@@ -38,9 +39,35 @@ fn revision(template: &Template) -> String {
         version,
         volume,
         restarts,
+        has_replaced_set,
     } = template;
     let KeySet(key_mask) = quorum_set.unwrap_or_default();
-    format!("{key_mask}.{version}.{volume}.{restarts}")
+    format!("{key_mask}.{version}.{volume}.{restarts}.{has_replaced_set}")
+}
+
+fn stored_spec_hash(template: &Template) -> String {
+    let prefix = if template.has_replaced_set { "quorum-set-" } else { "" };
+    format!("{prefix}{}", spec_hash(template.set, template.version))
+}
+
+fn pending_update(instance: &Instance, node: &Node) -> Option<Arc<PendingUpdate>> {
+    let template = node.template.as_ref()?;
+    let desired_set = instance.desired_set();
+    if stored_spec_hash(template) == spec_hash(desired_set, node.version) {
+        return None;
+    }
+
+    let set_change = match instance.written_set {
+        _ if template.set == desired_set => SetChange::None,
+        Some(_) => SetChange::Written,
+        None if template.set.is_none() => SetChange::Kind,
+        None => SetChange::Generated,
+    };
+    Some(Arc::new(PendingUpdate {
+        from: Some(template.version.to_string()),
+        to: node.version.to_string(),
+        set_change,
+    }))
 }
 
 impl World {
@@ -60,7 +87,7 @@ impl World {
             // A late StatefulSet controller has observed only the template that the pod already runs.
             observed: !self.faults.is_controller_late || instance.pod().is_some_and(|pod| pod.template == *template),
             update_revision: Some(revision(template)),
-            spec_hash: Some(spec_hash(template.set, template.version)),
+            spec_hash: Some(stored_spec_hash(template)),
             member: node.member.clone(),
             last_restart: node.last_restart.clone(),
             given_back: node.given_back,
@@ -131,7 +158,7 @@ impl World {
             _ => None,
         };
 
-        let is_crashing = node.bad_version == Some(pod.template.version);
+        let is_crashing = node.is_crashing();
         let is_transient = !is_crashing;
         let blocked_reason = if is_crashing {
             Some(PodBlocked::CrashLoopBackOff)
@@ -183,6 +210,7 @@ impl World {
             let Some(node) = &instance.node else { continue };
             let details = roster.get_mut(&NodeId::new(instance.namespace, name(index)));
             details.has_sidecar = true;
+            details.pending_update = pending_update(instance, node);
             details.deleted_pvc = instance.is_pvc_terminating.then(|| {
                 Arc::new(DeletedPvc {
                     namespace: instance.namespace.to_owned(),

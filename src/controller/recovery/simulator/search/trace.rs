@@ -31,6 +31,7 @@ enum Event {
 enum Failure {
     Fork,
     Overwritten,
+    Spread,
     NoRemedy,
     RemediesFail,
     NoRest,
@@ -63,6 +64,7 @@ impl fmt::Display for Violation {
         let failure = match self.failure {
             Failure::Fork => "a ledger number is used twice, and the user has not confirmed that (R13)",
             Failure::Overwritten => "a checkpoint of an archive is overwritten, or one of the backup is given up (R16)",
+            Failure::Spread => "the operator gives a broken version to a second validator (R18)",
             Failure::NoRemedy => "not all validators vote, and the status names no remedy (R14)",
             Failure::RemediesFail => "the remedies that the status names do not help (R14)",
             Failure::NoRest => "the operator never comes to rest (R14)",
@@ -175,6 +177,9 @@ impl Trace {
 
         if self.world.oracle.is_overwritten {
             return Err(self.violation(Failure::Overwritten));
+        }
+        if self.world.has_spread_change {
+            return Err(self.violation(Failure::Spread));
         }
         match self.world.oracle.fork {
             Some(Fork::Violation) => Err(self.violation(Failure::Fork)),

@@ -32,7 +32,7 @@ pub(in crate::controller::rollout::gate) fn user_managed_pods(stop: &Stop<'_, '_
 /// A restart normally waits until the other user-managed pods are up. The restart of a user-managed validator also
 /// waits until the group's other members, including StellarNodes, are voting.
 fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
-    if stop.is_repair_of_a_voter() {
+    if stop.replaces_unconfirmed_voter() {
         return describe_voter_repair_blocker(stop);
     }
     if !stop.risks_vote_or_bad_update() {
