@@ -5,6 +5,7 @@
 //! object, but never blocks it.
 
 use super::context::Context;
+use super::edits::PodReplacement;
 use super::join::{self, Sidecar};
 use super::mutate::{Mutation, mutate};
 use super::rules::pasted_seeds;
@@ -28,19 +29,35 @@ struct Objects<'a> {
 
 /// Handles a review sent to `/mutate`.
 pub fn decide_mutate(review: &mut Review<'_>, context: &dyn Context) -> Result<Response, BadReview> {
-    decide_mutate_with_sidecar(review, context, &Sidecar::default())
+    let defers_edits = false;
+    decide_mutate_with(review, context, &Sidecar::default(), defers_edits)
 }
 
 /// Like [`decide_mutate`], with the settings of the sidecar that is added to user-managed StatefulSets.
-pub(super) fn decide_mutate_with_sidecar(
+///
+/// `defers_edits` requires an operator that applies the edits later: see [`edits`](super::edits).
+pub(super) fn decide_mutate_with(
     review: &mut Review<'_>,
     context: &dyn Context,
     sidecar: &Sidecar,
+    defers_edits: bool,
 ) -> Result<Response, BadReview> {
     let request = &mut review.request;
     let Some(Objects { object, old }) = take_objects(request)? else {
         return Ok(allow_unchecked(request));
     };
+
+    if let Some(old) = old.as_ref().filter(|_| defers_edits)
+        && let Some(replacement) = PodReplacement::new(&object, old, context)
+    {
+        match replacement.defer(&request.field_ownership(), context) {
+            Ok(Some(Mutation { patch, warnings })) => {
+                return Response::patched(&request.uid, &patch, warnings).map_err(BadReview::Json);
+            }
+            Err(verdict) => return Ok(respond(request, &object, verdict)),
+            Ok(None) => {}
+        }
+    }
 
     // A user-managed StatefulSet goes straight to `join::mutate`, because the general `mutate` can neither return a
     // refusal nor take the `sidecar` settings.

@@ -7,6 +7,7 @@
 //! | `join` | mutates and validates user-managed StatefulSets |
 //! | `additions` | builds the fields that are added to every validator's StatefulSet |
 //! | `annotations` | warns about misspelt or misplaced annotations |
+//! | `edits` | makes another program's edit of a validator's pod template wait for a restart slot |
 //! | [`rules`] | contains the validation rules, one file per subject |
 //! | `verdict` | collects the errors and warnings that the rules find |
 //! | [`context`] | gives the rules access to other StellarNodes |
@@ -18,6 +19,7 @@ mod additions;
 mod annotations;
 pub mod context;
 pub mod decide;
+pub(crate) mod edits;
 pub(crate) mod join;
 pub mod mutate;
 mod raw;

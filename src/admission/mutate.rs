@@ -114,8 +114,8 @@ fn mutate_stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn 
             return mutation;
         }
 
-        // The operator restarts a StellarNode's pod in a restart slot. A direct edit of the template bypasses the slot,
-        // unless the update strategy keeps Kubernetes from replacing the pod.
+        // An edit of a StellarNode's template normally waits for a restart slot (see `edits`). It gets here if no operator
+        // would apply it later, and then replaces the pod at once, unless the update strategy prevents that.
         if let Some(node) = owning_node
             && !is_operator_restart(object, old)
             && rolls_all_pods(object)
@@ -189,11 +189,16 @@ fn is_operator_restart(object: &Json<'_>, old: &Json<'_>) -> bool {
     let new_annotations = &object["spec"]["template"]["metadata"]["annotations"];
     let old_annotations = &old["spec"]["template"]["metadata"]["annotations"];
 
-    // `SPEC_HASH` changes with the spec, `RESTART` with a user's request, and `RESTARTS` with a reload of the peer
-    // list.
-    [labels::SPEC_HASH, labels::RESTART, labels::RESTARTS]
-        .into_iter()
-        .any(|name| new_annotations[name] != old_annotations[name])
+    // These change with the spec, a user's request, a reload of the peer list, a recovery and an edit that has waited.
+    [
+        labels::SPEC_HASH,
+        labels::RESTART,
+        labels::RESTARTS,
+        labels::VOLUME,
+        labels::APPLIED_EDIT,
+    ]
+    .into_iter()
+    .any(|name| new_annotations[name] != old_annotations[name])
 }
 
 fn unsafe_restart_warning(node: &str, namespace: &str) -> String {

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::context::Context;
-use super::decide::{decide_mutate_with_sidecar, decide_validate, is_supported_kind};
+use super::decide::{decide_mutate_with, decide_validate, is_supported_kind};
 use super::join::Sidecar;
 use crate::webhook::wire::response::Response;
 use crate::webhook::wire::review::{self, BadReview, Review};
@@ -22,6 +22,7 @@ pub use crate::webhook::reviewer::{Answer, Facts, Reviewer};
 pub struct Rules {
     context: Arc<dyn Context>,
     sidecar: Sidecar,
+    defers_edits: bool,
 }
 
 /// The size up to which a review is handled on the thread that read it. Nearly all reviews are smaller.
@@ -36,7 +37,16 @@ impl Rules {
     }
 
     pub(crate) fn with_sidecar(context: Arc<dyn Context>, sidecar: Sidecar) -> Self {
-        Self { context, sidecar }
+        Self {
+            context,
+            sidecar,
+            defers_edits: false,
+        }
+    }
+
+    /// Sets whether other programs' edits of a validator's pod template wait for the operator to apply them.
+    pub(crate) fn deferring_edits(self, defers_edits: bool) -> Self {
+        Self { defers_edits, ..self }
     }
 
     /// Parses `body` and calls `decide`. A refusal has status 200 too; status 400 means that the review is malformed.
@@ -75,7 +85,7 @@ impl Rules {
 impl Reviewer for Rules {
     fn mutate(&self, body: &[u8]) -> Answer {
         self.handle(body, |review, context| {
-            decide_mutate_with_sidecar(review, context, &self.sidecar)
+            decide_mutate_with(review, context, &self.sidecar, self.defers_edits)
         })
     }
 

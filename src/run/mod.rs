@@ -198,13 +198,11 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         spacing,
         caches: Arc::clone(&started_caches),
     };
-    let admission_rules = Arc::new(Rules::with_sidecar(
-        Arc::<OnceComplete<Caches>>::clone(&synced_caches),
-        sidecar,
-    ));
+    let admission_rules = Rules::with_sidecar(Arc::<OnceComplete<Caches>>::clone(&synced_caches), sidecar)
+        .deferring_edits(!leader_work.config.options.no_node_controller);
 
     // On shutdown, the Lease is released at once, while the webhook drains its connections.
-    let serve = webhook.serve(admission_rules, shutdown.clone());
+    let serve = webhook.serve(Arc::new(admission_rules), shutdown.clone());
     let serve_and_lead = async {
         let lead = election.run(move || leader_work.clone().run(), shutdown);
         tokio::try_join!(serve, lead.map(Ok))

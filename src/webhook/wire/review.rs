@@ -15,6 +15,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use super::field_ownership::FieldOwnership;
 use super::response::one_line;
 use super::strict_json::{StrictObject, Text};
 use crate::util::json::Json;
@@ -92,6 +93,8 @@ pub struct Request<'a> {
     pub operation: Operation,
     object: Option<Object<'a>>,
     old_object: Option<Object<'a>>,
+    /// The whole review, from which rarely needed fields are read on demand.
+    body: &'a str,
 }
 
 #[derive(Debug)]
@@ -203,7 +206,7 @@ pub(crate) fn parse_in_one_pass(text: &str) -> Option<Review<'_>> {
     }
 
     Some(Review {
-        request: request.into_request(|StrictObject(object)| Object::Parsed(object)),
+        request: request.into_request(text, |StrictObject(object)| Object::Parsed(object)),
     })
 }
 
@@ -233,12 +236,12 @@ pub(crate) fn parse_in_steps(text: &str) -> Result<Review<'_>, BadReview> {
         return Err(BadReview::NoUid);
     }
     Ok(Review {
-        request: request.into_request(Object::Raw),
+        request: request.into_request(text, Object::Raw),
     })
 }
 
 impl<'a, O> WireRequest<'a, O> {
-    fn into_request(self, wrap_object: fn(O) -> Object<'a>) -> Request<'a> {
+    fn into_request(self, body: &'a str, wrap_object: fn(O) -> Object<'a>) -> Request<'a> {
         Request {
             uid: self.uid,
             kind: self.kind,
@@ -248,6 +251,7 @@ impl<'a, O> WireRequest<'a, O> {
             operation: self.operation,
             object: self.object.map(wrap_object),
             old_object: self.old_object.map(wrap_object),
+            body,
         }
     }
 }
@@ -272,6 +276,10 @@ impl<'a> Request<'a> {
     /// Returns `true` if the request is for the object itself, not for a subresource such as `status` or `scale`.
     pub fn is_whole_object(&self) -> bool {
         self.sub_resource.as_deref().is_none_or(str::is_empty)
+    }
+
+    pub(crate) fn field_ownership(&self) -> FieldOwnership {
+        FieldOwnership::parse(self.body)
     }
 
     /// Parses the object if it is still raw, and checks its kind. `field` names the object in errors.
