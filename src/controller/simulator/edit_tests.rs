@@ -42,6 +42,16 @@ fn edit_survives_a_spec_change_before_and_after_it() {
 }
 
 #[test]
+fn edit_that_follows_a_spec_change_in_a_later_slot_is_not_taken_for_undone() {
+    let mut world = Layout::Organisation.world();
+
+    world.apply_events(&[Event::Upgrade(Good(1)), Event::EditTemplates]);
+    world.settle();
+
+    assert_eq!(world.edited_pods(), world.manifests.len());
+}
+
+#[test]
 fn restart_for_a_hang_leaves_the_edit_waiting() {
     let mut world = Layout::FourNodes.world();
     world.host(3).cannot_vote = true;
