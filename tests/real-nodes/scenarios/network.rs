@@ -6,7 +6,7 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -42,16 +42,21 @@ pub(crate) fn signal(name: &str, signal: &str) {
     signal_process(&format!("{name}-0"), "stellar-core\0run", signal);
 }
 
-/// Signals the process whose command line contains `command`, in the pod whose name starts with `pod`.
+/// Returns the directory in `/proc` of the process whose command line contains `command`, in the pod whose name starts
+/// with `pod`.
 ///
 /// `/proc` has only the processes of this cluster, and separates arguments with `\0`.
-pub(crate) fn signal_process(pod: &str, command: &str, signal: &str) {
+pub(crate) fn find_process(pod: &str, command: &str) -> PathBuf {
     let mut processes = fs::read_dir("/proc").unwrap().map(|entry| entry.unwrap().path());
     let found = processes.find(|process| {
         let read = |file| fs::read_to_string(process.join(file)).unwrap_or_default();
         read("cmdline").contains(command) && read("environ").contains(&format!("HOSTNAME={pod}"))
     });
-    let process = found.unwrap_or_else(|| panic!("{pod} does not run {command:?}"));
+    found.unwrap_or_else(|| panic!("{pod} does not run {command:?}"))
+}
+
+pub(crate) fn signal_process(pod: &str, command: &str, signal: &str) {
+    let process = find_process(pod, command);
 
     let sent = Command::new("kill")
         .arg(signal)
@@ -258,16 +263,21 @@ impl Network {
         assert!(has_succeeded, "`{command}` failed");
     }
 
-    /// Runs the code blocks under a heading of the manual, in one shell.
-    pub(crate) fn follow_runbook(&self, page: &str, heading: &str) {
+    /// Runs the code blocks under a heading of the manual in one shell, after making the `replacements`.
+    pub(crate) fn follow_runbook(&self, page: &str, heading: &str, replacements: &[(&str, &str)]) {
         let text = fs::read_to_string(root().join("docs").join(page)).unwrap();
         let (_, rest) = text.split_once(heading).unwrap();
         let section = rest.split("\n#").next().unwrap();
-        let script: String = section.split("```").skip(1).step_by(2).collect();
+        let mut script: String = section.split("```").skip(1).step_by(2).collect();
+        for (old, new) in replacements {
+            assert!(script.contains(old), "{script}");
+            script = script.replace(old, new);
+        }
 
         let status = Command::new("bash")
             .args(["-euxc", &script])
             .env("KUBECONFIG", self.cluster.kubeconfig())
+            .current_dir(&self.work_dir)
             .status();
         assert!(status.unwrap().success(), "{script}");
     }

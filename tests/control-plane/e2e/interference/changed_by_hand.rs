@@ -1,13 +1,15 @@
-//! The operator reports a manual edit of a pod template, and reverts it in the validator's restart slot. A restart that
-//! the user requests also happens in a slot, and only once.
+//! An edit of the operator's fields in a pod template has no effect. Without the webhook, the operator reports the edit,
+//! and reverts it in the validator's restart slot. A restart that the user requests also happens in a slot, and only once.
 
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::json;
 use test_kit::{Options, TestEnv, Validators, wait_for};
 
 use super::fixtures::{
-    Outages, ROLLOUT_TIMEOUT, add_outages, create_four_connected, restart_only_if_unlinked, wait_for_condition,
+    ROLLOUT_TIMEOUT, add_outages, create_four_connected, restart_only_if_unlinked, set_new_version, wait_for_condition,
+    wait_for_new_version, wait_for_outages,
 };
 use crate::fixtures::{assert_one_down_at_a_time, find_condition, pod_template};
 
@@ -29,18 +31,29 @@ fn annotate(env: &TestEnv, name: &str, annotation: &str) -> String {
     annotated.stderr
 }
 
-/// Waits until each validator has had exactly these outages and votes again, and no slot is in use.
-async fn wait_for_outages(env: &TestEnv, expected: &Outages) {
-    wait_for("the restarts", ROLLOUT_TIMEOUT, async || {
-        let history = env.recorder().history();
-        (history.outage_counts() == *expected && history.voting().len() == expected.len()).then_some(())
-    })
-    .await;
-    env.wait_for_free_slots().await;
+#[tokio::test(flavor = "multi_thread")]
+async fn edit_of_an_operator_field_is_ignored_and_restarts_nothing() {
+    let env = TestEnv::start("own-field-edited", restart_only_if_unlinked()).await;
+    let outages = create_four_connected(&env, &Validators::new(4)).await;
+    let original_template = pod_template(&env, "validator-1");
+
+    let container = format!("stellar-core={MANUAL_IMAGE}");
+    let edit = env.kubectl(&["set", "image", "statefulset", "--all", &container]);
+    env.observe_idle_operator(Duration::from_secs(3)).await;
+
+    let warning = "so they stay unchanged: spec.containers.stellar-core.image";
+    assert!(edit.success && edit.stderr.contains(warning), "{}", edit.stderr);
+    assert_eq!(pod_template(&env, "validator-1"), original_template);
+    assert_eq!(env.recorder().history().outage_counts(), outages);
+
+    // The operator still owns the image, so a new version is no conflict.
+    set_new_version(&env, &["validator-1"]);
+    wait_for_new_version(&env, &["validator-1"]).await;
+    assert_eq!(env.events("validator-1", "Drifted"), [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn edited_template_is_reported_and_reverted_in_a_restart_slot() {
+async fn edit_without_the_webhook_is_reported_and_reverted_in_a_restart_slot() {
     let env = TestEnv::start(
         "changed-by-hand",
         restart_only_if_unlinked().with("--restart-fuse", "2s"),
@@ -48,6 +61,12 @@ async fn edited_template_is_reported_and_reverted_in_a_restart_slot() {
     .await;
     let outages = create_four_connected(&env, &Validators::new(4)).await;
     let original_image = template_image(&env, "validator-1");
+    env.delete_mutating_webhook();
+    wait_for("the API server to forget the webhook", ROLLOUT_TIMEOUT, async || {
+        let probe = ["set", "env", "statefulset/validator-1", "A=1", "--dry-run=server"];
+        (!env.kubectl(&probe).stderr.contains("waiting for its turn")).then_some(())
+    })
+    .await;
 
     annotate(&env, "validator-1", "stellar.org/pause-restarts=true");
     let container = format!("stellar-core={MANUAL_IMAGE}");

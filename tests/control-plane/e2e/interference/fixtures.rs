@@ -155,3 +155,13 @@ impl Rollout {
         1 + by_hand + restarts_to_reconnect(env, name) - self.earlier_reconnects[name]
     }
 }
+
+/// Waits until each validator has had exactly these outages and votes again, and no slot is in use.
+pub(super) async fn wait_for_outages(env: &TestEnv, expected: &Outages) {
+    wait_for("the restarts", ROLLOUT_TIMEOUT, async || {
+        let history = env.recorder().history();
+        (history.outage_counts() == *expected && history.voting().len() == expected.len()).then_some(())
+    })
+    .await;
+    env.wait_for_free_slots().await;
+}

@@ -11,7 +11,9 @@ use super::fixtures::{
     set_new_version, slot_holder, validators_with_two_to_spare, wait_for_condition, wait_for_new_version,
 };
 use super::peers_list::PeerListRecorder;
-use crate::fixtures::{assert_one_down_at_a_time, assert_one_down_at_a_time_except, merge_patch, patch_spec};
+use crate::fixtures::{
+    annotate_template_at_once, assert_one_down_at_a_time, assert_one_down_at_a_time_except, patch_spec,
+};
 
 /// The validators that keep voting while validator-2 is down.
 const VOTERS: [&str; 3] = ["validator-1", "validator-3", "validator-4"];
@@ -61,11 +63,9 @@ async fn never_ready_validator_delays_others_only_while_it_holds_a_slot() {
     list.assert_never_fewer_peers_than(4);
 }
 
-/// Changes the StatefulSet so that its validator never votes again; a manual change uses no slot.
+/// Changes the StatefulSet so that its validator never votes again.
 async fn stop_voting(env: &TestEnv, name: &str) {
-    let metadata = json!({ "annotations": { "test.stellar.org/voting-after": "never" } });
-    let patch = json!({ "spec": { "template": { "metadata": metadata } } });
-    merge_patch(env, &format!("statefulset/{name}"), &patch);
+    annotate_template_at_once(env, name, &json!({ "test.stellar.org/voting-after": "never" }));
     wait_for("the new pod to run without voting", DEFAULT_TIMEOUT, async || {
         let set = env.get(&format!("statefulset/{name}"))?;
         let pod = env.get(&format!("pod/{name}-0"))?;
@@ -110,9 +110,7 @@ async fn others_wait_and_say_why_while_one_validator_is_down() {
     );
 
     // Once validator-2 votes again, the others get their slots.
-    let heal = r#"{"spec":{"template":{"metadata":{"annotations":{"test.stellar.org/voting-after":null}}}}}"#;
-    env.kubectl(&["patch", "statefulset/validator-2", "--type=merge", "-p", heal])
-        .expect_success("let validator-2 vote again");
+    annotate_template_at_once(&env, "validator-2", &json!({ "test.stellar.org/voting-after": null }));
     wait_for_new_version(&env, &FOUR).await;
     let history = env.recorder().history();
     let expected = add_outages(&outages, &FOUR, 1);

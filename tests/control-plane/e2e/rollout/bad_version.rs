@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use test_kit::{FOUR, Options, TestEnv, Validators, wait_for};
 
-use crate::fixtures::{assert_one_down_at_a_time, condition_message, list_manifest, merge_patch, patch_spec};
+use crate::fixtures::{
+    annotate_template_at_once, assert_one_down_at_a_time, condition_message, list_manifest, patch_spec,
+};
 
 const OTHER_GROUP: [&str; 2] = ["validator-5", "validator-6"];
 
@@ -114,10 +116,8 @@ async fn revert_restarts_the_broken_validator_while_another_is_down() {
         .rfind(|name| *name != first)
         .expect("another validator");
 
-    // A second validator stops voting through a manual change, which uses no slot.
-    let metadata = json!({ "annotations": { "test.stellar.org/voting-after": "never" } });
-    let patch = json!({ "spec": { "template": { "metadata": metadata } } });
-    merge_patch(&env, &format!("statefulset/{broken}"), &patch);
+    // A second validator stops voting, without a slot.
+    annotate_template_at_once(&env, broken, &json!({ "test.stellar.org/voting-after": "never" }));
     wait_for("two validators to be down", Duration::from_secs(60), async || {
         (!env.recorder().history().voting().contains(broken)).then_some(())
     })

@@ -7,7 +7,9 @@
 use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, Options, TWO, TestEnv, Validators, wait_for};
 
-use crate::fixtures::{merge_patch, patch_spec, resume, suspend, wait_for_message, wait_for_no_condition};
+use crate::fixtures::{
+    annotate_template_at_once, patch_spec, resume, suspend, wait_for_message, wait_for_no_condition,
+};
 
 fn set_upgrades(env: &TestEnv, validator: &str, upgrades: &Value) {
     patch_spec(env, validator, &json!({ "validatorConfig": { "upgrades": upgrades } }));
@@ -101,10 +103,9 @@ async fn pod_of_an_earlier_release_restarts_once_to_arm_an_upgrade() {
 
     // A pod of an earlier release lacks this annotation.
     let annotations = json!({ "stellar.org/arms-upgrades": null });
-    let remove_annotation = json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } });
     for name in TWO {
         wait_for("the validator to vote", DEFAULT_TIMEOUT, async || arms_upgrades(name)).await;
-        merge_patch(&env, &format!("statefulset/{name}"), &remove_annotation);
+        annotate_template_at_once(&env, name, &annotations);
         wait_for("a pod as of an earlier release", DEFAULT_TIMEOUT, async || {
             arms_upgrades(name).filter(|can| !can)
         })

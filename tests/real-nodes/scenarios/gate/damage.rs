@@ -7,13 +7,10 @@ use serde_json::{Value, json};
 use test_kit::{UserManagedNodes, wait_for};
 use tokio::time::sleep;
 
-use super::{HOLD_SECONDS, assert_closes_ledgers, last_ledger};
+use super::{HOLD_SECONDS, OBSERVATION, PVC_RUNBOOK, assert_closes_ledgers, last_ledger};
 use crate::firewall::Firewall;
 use crate::fixtures::{create_network, good_change, patch_all, wait_for_rollout};
 use crate::network::{LONG, Network, signal};
-
-/// Longer than the wait for a repair's first vote, and than the wait for a pod that cannot start.
-const OBSERVATION: Duration = Duration::from_secs(4 * HOLD_SECONDS);
 
 /// Returns the names of the pods that have `good_change`.
 fn changed_pods(network: &Network) -> Vec<String> {
@@ -81,7 +78,11 @@ async fn deleted_pvc_blocks_a_rollout_and_its_runbook_keeps_the_ledger() {
     assert_eq!(nodes.pods(), pods);
 
     let ledger_before = last_ledger(&nodes, "validator-1", "num").unwrap();
-    network.follow_runbook("operations.md", "#### A PVC is being deleted");
+    network.follow_runbook(
+        "operations.md",
+        PVC_RUNBOOK,
+        &[(" validator-2 validator-3 validator-4", "")],
+    );
     // No other validator can vouch for the volume, so the user confirms its ledger.
     network.wait_for_condition("validator-1", "Ledger", "To confirm").await;
     assert!(network.run("recover --yes").0);

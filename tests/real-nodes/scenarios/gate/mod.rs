@@ -5,6 +5,8 @@
 //! restarts.
 
 mod damage;
+mod edits;
+mod failed_changes;
 mod hangs;
 mod membership;
 mod neighbours;
@@ -19,6 +21,11 @@ use test_kit::{DEFAULT_TIMEOUT, UserManagedNodes, wait_for};
 
 /// Longer than `--min-ready` and `--quiet` together. A restart that has not begun by then is blocked.
 const HOLD_SECONDS: u64 = 45;
+
+/// Longer than the wait for a repair's first vote, and than the wait for a pod that cannot start.
+const OBSERVATION: Duration = Duration::from_secs(4 * HOLD_SECONDS);
+
+const PVC_RUNBOOK: &str = "#### A PVC is being deleted";
 
 /// Returns a field of a validator's last ledger, or `None` if the validator does not respond.
 fn last_ledger(nodes: &UserManagedNodes, name: &str, field: &str) -> Option<u64> {
