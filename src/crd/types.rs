@@ -2,6 +2,9 @@
 //!
 //! The doc comments are what `kubectl explain` prints. Defaults that depend on other fields live with the code that
 //! uses them, not here.
+//!
+//! These types are released and cannot gain fields. [`complete`](super::complete) has the rest of the spec, and takes new
+//! fields.
 
 use k8s_openapi::api::core::v1::{CSIVolumeSource, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;

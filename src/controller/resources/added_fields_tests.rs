@@ -149,12 +149,14 @@ fn backup_gives_restore_the_core_resources_and_sidecar_write_access() {
     }
 }
 
-/// The first three hashes are those that earlier releases stored. A different hash would restart nodes on upgrade.
+/// Earlier releases stored these hashes. A different hash would restart nodes on upgrade.
 #[test]
 fn spec_hash_changes_only_when_an_added_field_affects_the_pod() {
     let upgrades = json!({ "validatorConfig": { "upgrades": { "baseFee": 200 } } });
     let helper_resources = json!({ "sorobanConfig": { "helperResources": { "limits": { "cpu": "1" } } } });
     let no_volumes = json!({ "volumes": [], "volumeMounts": [] });
+    let mut backup = publishing_to_volume(None);
+    backup["validatorConfig"]["history"]["backup"] = json!({ "url": "s3://bucket/a", "credentialsSecretRef": "keys" });
 
     for (node_type, spec, expected) in [
         ("Validator", &upgrades, "5db9281652fe178f"),
@@ -163,6 +165,7 @@ fn spec_hash_changes_only_when_an_added_field_affects_the_pod() {
         ("Validator", &with_volume(), "c5826051a5005e95"),
         ("Validator", &publishing_to_volume(None), "dd7684377168eba4"),
         ("Validator", &publishing_to_volume(Some(2000)), "85178a4de7c0c713"),
+        ("Validator", &backup, "b9bbf51bcb549658"),
         ("SorobanRpc", &helper_resources, "9ae54097f2731a92"),
     ] {
         let hash = Node::from(&node(node_type, spec)).spec_hash();
