@@ -119,17 +119,26 @@ fn risky_validator_downgrade_gets_one_warning_that_version_is_older() {
         ("26.0.1-3109.e78c97ed0.jammy", "25.9.0-3000.0000000.noble", true),
         ("v26.0.1", "v25", true),
         ("26.0.1", "26.0.1-3109.e78c97ed0.jammy", false),
-        ("9.0.0", "10.0.0", false),
+        ("26.0.1-3109.e78c97ed0.jammy", "25.2.0-2998.abc.jammy", true),
+        ("25.1", "25.0.9", true),
+        ("v26.0.1", "26.0.0", false),
+        ("26.0.1", "26.0.1", false),
+        ("26.0.1-3109.e78c97ed0.jammy", "26.0.1-3110.aaaaaaaaa.jammy", false),
+        ("9.0.0", "26.0.1", false),
+        ("latest", "26.0.1", false),
         ("26.0.1", "latest", false),
+        ("26.0.1", "my-build", false),
     ] {
         let verdict = validate_update(&validator_with("version", new), &validator_with("version", old));
 
         assert!(verdict.passes(), "{old} to {new}: {verdict:?}");
-        let warnings = verdict
-            .warnings
-            .iter()
-            .filter(|warning| warning.contains("is older than"));
-        assert_eq!(warnings.count(), usize::from(is_warned), "{old} to {new}: {verdict:?}");
+        let warnings = verdict.warnings.iter().filter(|text| text.starts_with("spec.version:"));
+        let say_older: Vec<bool> = warnings.map(|text| text.contains("is older than")).collect();
+        assert_eq!(
+            say_older,
+            vec![true; usize::from(is_warned)],
+            "{old} to {new}: {verdict:?}"
+        );
     }
 }
 
@@ -140,26 +149,6 @@ fn horizon_downgrade_gets_warning() {
     let verdict = validate_update(&new, &old);
 
     assert!(verdict.warnings.iter().any(|warning| warning.contains("older Horizon")));
-}
-
-#[test]
-fn version_change_gets_no_warning_unless_it_is_a_risky_downgrade() {
-    for (old, new, is_warned) in [
-        ("26.0.1-3109.e78c97ed0.jammy", "25.2.0-2998.abc.jammy", true),
-        ("v26.0.1", "26.0.0", false),
-        ("25.1", "25.0.9", true),
-        ("26.0.1", "26.0.1", false),
-        ("26.0.1-3109.e78c97ed0.jammy", "26.0.1-3110.aaaaaaaaa.jammy", false),
-        ("9.0.0", "26.0.1", false),
-        ("latest", "26.0.1", false),
-        ("26.0.1", "my-build", false),
-    ] {
-        let verdict = validate_update(&validator_with("version", new), &validator_with("version", old));
-
-        assert!(verdict.passes(), "{old} to {new}: {verdict:?}");
-        let has_warning = verdict.warnings.iter().any(|text| text.starts_with("spec.version:"));
-        assert_eq!(has_warning, is_warned, "{old} to {new}: {verdict:?}");
-    }
 }
 
 #[test]

@@ -147,7 +147,7 @@ async fn poll((host, port): SidecarAddress, mut state: PollState) -> PollState {
     // A service mesh accepts the connection, and then breaks it off.
     state.is_silent = matches!(
         response,
-        Err(RequestError::Connect(_) | RequestError::Timeout | RequestError::Http(_))
+        Err(RequestError::Connect(_) | RequestError::Timeout(_) | RequestError::Http(_))
     );
     state.missed_polls = state.missed_polls.saturating_add(1);
     if state.missed_polls > MAX_MISSED_POLLS {

@@ -68,7 +68,7 @@ impl CommandError {
             Self::Request(RequestError::Connect(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 Silence::Gone(reason)
             }
-            Self::Request(RequestError::Connect(_) | RequestError::Http(_) | RequestError::Timeout) => {
+            Self::Request(RequestError::Connect(_) | RequestError::Http(_) | RequestError::Timeout(_)) => {
                 Silence::Unanswered(reason)
             }
             _ => Silence::Gone(reason),

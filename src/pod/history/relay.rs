@@ -24,7 +24,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Forwards the member's file and its `Content-Length`, but no other header. Any failure results in status 502.
 pub(super) async fn stream_file(method: Method, server: (&str, u16), path: &str) -> Response {
     let opened = tokio::time::timeout(RESPONSE_TIMEOUT, open(method, server, path)).await;
-    match opened.unwrap_or(Err(RequestError::Timeout)) {
+    match opened.unwrap_or(Err(RequestError::Timeout(RESPONSE_TIMEOUT))) {
         Ok(upstream) => {
             let length = upstream.headers().get(header::CONTENT_LENGTH).cloned();
             let mut response = Response::new(Body::new(upstream.into_body()));

@@ -26,8 +26,8 @@ pub(crate) enum RequestError {
     Status(StatusCode),
     #[error("the response is not UTF-8")]
     Text(#[from] std::string::FromUtf8Error),
-    #[error("the server did not answer within {} s", REQUEST_TIMEOUT.as_secs())]
-    Timeout,
+    #[error("the server did not answer within {} s", .0.as_secs())]
+    Timeout(Duration),
 }
 
 /// Percent-encodes the value of a query parameter.
@@ -58,7 +58,7 @@ pub(crate) async fn request_within(
     max_bytes: usize,
 ) -> Result<(StatusCode, Bytes), RequestError> {
     let result = tokio::time::timeout(timeout, exchange(method, server, path, max_bytes)).await;
-    result.unwrap_or(Err(RequestError::Timeout))
+    result.unwrap_or(Err(RequestError::Timeout(timeout)))
 }
 
 async fn exchange(
