@@ -43,4 +43,12 @@ impl ApplyError {
             Self::Build(_) | Self::Shape(_) | Self::InTheWay(_) => false,
         }
     }
+
+    /// Returns the API server's message if it refused this particular write, and is not merely unavailable.
+    pub(crate) fn refusal(&self) -> Option<&str> {
+        match self {
+            Self::Api(ApiError::Refused(status)) if !matches!(status.code, 429 | 502..=504) => Some(&status.message),
+            _ => None,
+        }
+    }
 }

@@ -62,7 +62,7 @@ where
     Ok(())
 }
 
-/// Merge-patches the annotations of a StatefulSet.
+/// Merge-patches the annotations or labels of a StatefulSet.
 ///
 /// The patch goes to the `status` subresource, which accepts metadata but ignores the spec (`statefulSetStatusStrategy`).
 /// A patch of the main resource would let a third-party webhook mutate the pod template, which would restart the

@@ -73,6 +73,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         diagnostics: _,
         unreachable_sidecars: _,
         horizons_without_database: _,
+        refused_writes: _,
         unsynced_namespaces,
         spacing: _,
     } = observed;

@@ -22,11 +22,12 @@ use super::apply;
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, lists_with_outdated_settings};
 use super::order::{self, Write, run_concurrently};
 use super::probing::ProbeResults;
-use super::write_failures::{self, FailureKind, Subject, lines};
+use super::write_failures::{FailureKind, WriteFailures, lines};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{StatusPatcher, recorder};
 use crate::controller::model::options::Spacing;
 use crate::controller::model::published_settings::PublishedSettings;
+use crate::controller::model::refused_write::WriteTarget;
 use crate::controller::model::snapshot::{ListId, PublishedList, Slot};
 use crate::controller::observe::caches::Caches;
 use crate::controller::observe::observed::Observed;
@@ -35,7 +36,6 @@ use crate::controller::rollout::plan::{PlannedSlots, Step, VetoWrite};
 use crate::controller::status::events::{EventReason, Events, Reporting};
 use crate::labels;
 use crate::pod_messages::to_text;
-use crate::util::retry::Failures;
 
 /// How long the other writes wait for the membership records (annotations on the StatefulSets) to be written.
 ///
@@ -101,7 +101,7 @@ impl Executor {
 pub(super) struct Execution<'a> {
     pub(super) executor: &'a Executor,
     pub(super) events: &'a Events,
-    pub(super) failures: &'a Failures,
+    pub(super) failures: &'a WriteFailures,
     pub(super) plan: &'a Plan,
     /// The state on which the plan is based.
     pub(super) observed: &'a Observed,
@@ -113,6 +113,10 @@ impl Execution<'_> {
         let plan = self.plan;
         if plan.lists.is_empty() {
             tracing::debug!(lists = self.observed.snapshot.lists.len(), "peers unchanged");
+        }
+
+        for (validator, hold) in &plan.rollout.holds {
+            tracing::debug!(%validator, check = hold.check, "the gate holds the restart: {}", hold.wait.reason());
         }
 
         let settings_writes = lists_with_outdated_settings(self.observed, plan, &self.executor.settings)
@@ -147,12 +151,8 @@ impl Execution<'_> {
 
     async fn write_membership(&self, record: &RecordWrite) {
         if let Err(error) = apply::record(&self.executor.client, record).await {
-            write_failures::log(
-                self.failures,
-                &error,
-                Subject::Validator(&record.node),
-                &lines::MEMBERSHIP,
-            );
+            self.failures
+                .log(&error, WriteTarget::Validator(record.node.clone()), &lines::MEMBERSHIP);
         }
     }
 
@@ -165,8 +165,9 @@ impl Execution<'_> {
         let metrics = &self.executor.config.metrics;
         let succeeded = result.is_ok();
         if let Err(error) = result {
-            let subject = Subject::ConfigMap(&config_map);
-            let failure = write_failures::log(self.failures, &error, subject, &lines::LIST);
+            let failure = self
+                .failures
+                .log(&error, WriteTarget::PeerList(write.id.clone()), &lines::LIST);
             // A conflict is routine, and does not count as a failed write.
             if failure != FailureKind::Conflict {
                 metrics.list_written(succeeded);
@@ -194,8 +195,8 @@ impl Execution<'_> {
 
     async fn publish_settings(&self, id: &ListId, list: &PublishedList) {
         if let Err(error) = apply::settings(&self.executor.client, id, list, &self.executor.settings).await {
-            let config_map = format!("{}/{}", id.namespace, id.name);
-            write_failures::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::SETTINGS);
+            self.failures
+                .log(&error, WriteTarget::PeerList(id.clone()), &lines::SETTINGS);
         }
     }
 
@@ -209,12 +210,8 @@ impl Execution<'_> {
             // The ConfigMap has already been deleted or replaced.
             Err(error) if error.is_conflict() => {}
             Err(error) => {
-                write_failures::log(
-                    self.failures,
-                    &error,
-                    Subject::ConfigMap(&config_map),
-                    &lines::LIST_REMOVAL,
-                );
+                self.failures
+                    .log(&error, WriteTarget::PeerList(removal.id.clone()), &lines::LIST_REMOVAL);
             }
         }
     }
@@ -249,7 +246,8 @@ impl Execution<'_> {
                 );
             }
             Err(error) => {
-                write_failures::log(self.failures, &error, Subject::Budget(&budget), &lines::BUDGET);
+                self.failures
+                    .log(&error, WriteTarget::Budget(id.clone()), &lines::BUDGET);
             }
         }
     }
@@ -264,13 +262,13 @@ impl Execution<'_> {
         {
             Ok(()) => log_slot_changes(stored.map_or(&[], |lease| &lease.slots), &write.slots),
             Err(error) => {
-                let lease = labels::slots_lease_name(network);
                 let log_lines = if stored.is_some() {
                     &lines::SLOTS
                 } else {
                     &lines::LEASE_CREATION
                 };
-                write_failures::log(self.failures, &error, Subject::Lease(&lease), log_lines);
+                self.failures
+                    .log(&error, WriteTarget::Lease(network.to_owned()), log_lines);
             }
         }
     }
@@ -279,7 +277,8 @@ impl Execution<'_> {
     async fn write_veto(&self, VetoWrite { node, pod, veto }: &VetoWrite) {
         let annotations = serde_json::json!({ labels::VETO: veto.as_ref().map(to_text) });
         if let Err(error) = apply::annotate_pod(&self.executor.client, &node.namespace, pod, annotations).await {
-            write_failures::log(self.failures, &error, Subject::Validator(node), &lines::VETO);
+            self.failures
+                .log(&error, WriteTarget::Validator(node.clone()), &lines::VETO);
         }
     }
 

@@ -59,13 +59,14 @@ use super::user_managed::{UserManagedPlan, condition};
 use crate::labels;
 use crate::peers::NodeId;
 use crate::util::clock;
-use crate::util::retry::{Failures, INITIAL_RETRY_DELAY, retry_after};
+use crate::util::retry::{INITIAL_RETRY_DELAY, retry_after};
 use crate::util::survive::survive;
 use decide::{Plan, make_plan, pvc_namespaces};
 use execute::Execution;
 pub use execute::Executor;
 use probing::Target;
 use sidecars::Scheduler;
+use write_failures::WriteFailures;
 
 #[doc(hidden)]
 pub use crate::compat::aliases::controller_discovery::*;
@@ -107,7 +108,7 @@ struct Background {
 #[derive(Debug, Default)]
 struct Reported {
     /// The failed writes, which also determine how soon the next cycle starts.
-    failures: Failures,
+    writes: WriteFailures,
     unreadable_nodes: BTreeSet<NodeId>,
     unreadable_leases: BTreeSet<String>,
     user_managed_events: BTreeMap<NodeId, LastEvent>,
@@ -207,9 +208,9 @@ async fn run_cycles(executor: &Executor, background: &Background) {
             .await;
 
         let has_panicked = outcome.is_none();
-        let has_failed = has_panicked || reported.failures.has_failure();
+        let has_failed = has_panicked || reported.writes.failures.has_failure();
         // A write conflict is routine, so it shows in the metrics only after recurring in several consecutive cycles.
-        let is_complete = !has_failed && !reported.failures.has_lasting_conflict();
+        let is_complete = !has_failed && !reported.writes.failures.has_lasting_conflict();
         executor.config.metrics.discovered(started_at.elapsed(), is_complete);
         failed_cycles = if has_failed { failed_cycles.saturating_add(1) } else { 0 };
 
@@ -218,7 +219,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
             retry_after(failed_cycles)
         } else if has_failed {
             retry_after(failed_cycles).min(max_delay)
-        } else if reported.failures.has_conflict() {
+        } else if reported.writes.failures.has_conflict() {
             INITIAL_RETRY_DELAY.min(max_delay)
         } else if let Some(wake_at) = outcome.flatten() {
             delay_until(now, wake_at).min(max_delay)
@@ -245,7 +246,8 @@ async fn run_cycle(
     reported: &mut Reported,
     background: &Background,
 ) -> Option<Timestamp> {
-    let observed = observe_and_set_poll_targets(executor, now, volume_reader, background);
+    let mut observed = observe_and_set_poll_targets(executor, now, volume_reader, background);
+    observed.refused_writes = reported.writes.start_cycle();
     log_observed(&observed.snapshot, reported);
 
     let mut plan = make_plan(&observed, &executor.config.options);
@@ -255,11 +257,10 @@ async fn run_cycle(
     publish_metrics(executor, &observed.snapshot, &mut plan);
     emit_user_managed_events(&plan.user_managed, now, reported, &background.events);
 
-    reported.failures.start_cycle();
     let execution = Execution {
         executor,
         events: &background.events,
-        failures: &reported.failures,
+        failures: &reported.writes,
         plan: &plan,
         observed: &observed,
     };

@@ -1,17 +1,27 @@
-//! Logs discovery's failed API writes without flooding the log during an outage.
+//! Logs discovery's failed API writes without flooding the log during an outage, and remembers the refused writes.
 //!
 //! The first failure of a write is a warning or an error. If the same write fails again in the following cycles, it is
-//! logged at debug level. Each line has the object and the error as fields. Nothing is retried here: the next cycle
+//! logged at debug level, and the API server's refusal goes into the status. Nothing is retried here: the next cycle
 //! plans the write again if it is still needed.
 
 use std::error::Error;
+use std::sync::{Mutex, PoisonError};
 
 use tracing::Level;
 use tracing::field::display;
 
 use crate::controller::apply::ApplyError;
-use crate::peers::NodeId;
+use crate::controller::model::refused_write::{RefusedWrite, WriteTarget};
+use crate::controller::model::snapshot::ListId;
+use crate::labels;
 use crate::util::retry::Failures;
+
+/// The failed writes of the current and the previous cycle.
+#[derive(Debug, Default)]
+pub(super) struct WriteFailures {
+    pub(super) failures: Failures,
+    refused: Mutex<Vec<RefusedWrite>>,
+}
 
 /// The severity of a failed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,15 +32,6 @@ pub(super) enum FailureKind {
     NewFailure,
     /// The write has failed or conflicted in consecutive cycles.
     Lasting,
-}
-
-/// The object being written, which is logged as a structured field.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Subject<'a> {
-    Validator(&'a NodeId),
-    ConfigMap(&'a str),
-    Budget(&'a str),
-    Lease(&'a str),
 }
 
 /// The log messages for one kind of write.
@@ -147,8 +148,34 @@ pub(super) mod lines {
     };
 }
 
-/// Logs a failed write and records it in `failures`, so that the next cycle can recognise a repeat.
-pub(super) fn log(failures: &Failures, error: &ApplyError, subject: Subject<'_>, lines: &LogLines) -> FailureKind {
+impl WriteFailures {
+    /// Begins a cycle, and returns the lasting refusals of the previous cycle in a stable order.
+    pub(super) fn start_cycle(&mut self) -> Vec<RefusedWrite> {
+        self.failures.start_cycle();
+
+        let mut refused = std::mem::take(self.refused.get_mut().unwrap_or_else(PoisonError::into_inner));
+        refused.sort();
+        refused
+    }
+
+    /// Logs a failed write, and records it so that the next cycle can recognise a repeat.
+    pub(super) fn log(&self, error: &ApplyError, target: WriteTarget, lines: &LogLines) -> FailureKind {
+        let kind = log(&self.failures, error, &target, lines);
+
+        let is_routine = error.is_conflict() && lines.conflict.is_some();
+        if kind == FailureKind::Lasting
+            && !is_routine
+            && let Some(error) = error.refusal()
+        {
+            let error = error.to_owned();
+            let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+            refused.push(RefusedWrite { target, error });
+        }
+        kind
+    }
+}
+
+fn log(failures: &Failures, error: &ApplyError, target: &WriteTarget, lines: &LogLines) -> FailureKind {
     let LogLines {
         level,
         conflict,
@@ -156,7 +183,7 @@ pub(super) fn log(failures: &Failures, error: &ApplyError, subject: Subject<'_>,
         repeated_failure,
     } = *lines;
     // A failure counts as a repeat if it has the same object and the same `repeated_failure` text.
-    let write_key = format!("{subject:?} {repeated_failure}");
+    let write_key = format!("{target:?} {repeated_failure}");
     let is_conflict = error.is_conflict();
     let error = error as &dyn Error;
 
@@ -165,11 +192,12 @@ pub(super) fn log(failures: &Failures, error: &ApplyError, subject: Subject<'_>,
     let mut config_map = None;
     let mut budget = None;
     let mut lease = None;
-    match subject {
-        Subject::Validator(node) => validator = Some(display(node)),
-        Subject::ConfigMap(name) => config_map = Some(name),
-        Subject::Budget(name) => budget = Some(name),
-        Subject::Lease(name) => lease = Some(name),
+    let path = |list: &ListId| format!("{}/{}", list.namespace, list.name);
+    match target {
+        WriteTarget::Validator(node) => validator = Some(display(node)),
+        WriteTarget::PeerList(list) => config_map = Some(path(list)),
+        WriteTarget::Budget(list) => budget = Some(path(list)),
+        WriteTarget::Lease(network) => lease = Some(labels::slots_lease_name(network)),
     }
 
     if is_conflict && let Some(message) = conflict {
@@ -194,4 +222,37 @@ pub(super) fn log(failures: &Failures, error: &ApplyError, subject: Subject<'_>,
         tracing::warn!(validator, config_map, budget, lease, error, "{first_failure}");
     }
     FailureKind::NewFailure
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::core::Status;
+
+    use super::*;
+    use crate::kubernetes::api::ApiError;
+
+    #[test]
+    fn refusal_is_remembered_while_it_repeats_and_concerns_the_object() {
+        for (case, code, lines, is_remembered) in [
+            ("policy", 403, &lines::SLOTS, true),
+            ("another webhook is down", 500, &lines::SLOTS, true),
+            ("name is taken", 409, &lines::LEASE_CREATION, true),
+            ("conflict", 409, &lines::SLOTS, false),
+            ("API server unavailable", 503, &lines::SLOTS, false),
+        ] {
+            let status = Status::failure("the cause", "").with_code(code);
+            let error = ApplyError::Api(ApiError::Refused(Box::new(status)));
+            let mut writes = WriteFailures::default();
+            let mut fail_once = || {
+                writes.log(&error, WriteTarget::Lease("a".to_owned()), lines);
+                writes.start_cycle().len()
+            };
+
+            assert_eq!(fail_once(), 0, "{case}");
+            for _ in 0..5 {
+                assert_eq!(fail_once(), usize::from(is_remembered), "{case}");
+            }
+            assert_eq!(writes.start_cycle(), [], "{case}");
+        }
+    }
 }

@@ -30,6 +30,8 @@ const CHECKS: &[Check] = &[
     is_definite_failure,
     |condition| condition.r#type == ledger_condition::CONDITION && !is_halt(condition),
     |condition| condition.has_type(ConditionType::PodBlocked),
+    // Why the operator cannot do its part.
+    |condition| condition.r#type == problems::WRITES,
     // Why a running node does not vote.
     is_halt,
     |condition| condition.r#type == problems::PROTOCOL,

@@ -32,6 +32,7 @@ pub mod published_settings;
 pub mod quorum;
 pub(crate) mod quorum_report;
 pub mod records;
+pub(crate) mod refused_write;
 pub(crate) mod rollout;
 pub(crate) mod roster;
 pub mod scope;

@@ -1,4 +1,4 @@
-//! The conditions for problems with a node's machine, process, connections, volume, release or backup, and their inputs.
+//! The conditions for problems with a node's machine, process, connections, volume, release, backup or objects.
 //!
 //! Each condition is `False` while there is a problem, and absent otherwise. The conditions only inform the user. Their
 //! effect on restarts is decided separately, in `recovery::hangs` and `rollout::deleted_pvcs`.
@@ -23,9 +23,10 @@ pub(crate) const PROTOCOL: &str = "ProtocolSupported";
 pub(crate) const BACKUP: &str = "BackupCurrent";
 pub(crate) const PEERS: &str = "PeersReachable";
 pub(crate) const SIDECAR: &str = "SidecarReachable";
+pub(crate) const WRITES: &str = "WritesAccepted";
 
 /// The types of the conditions.
-pub(crate) const CONDITIONS: [&str; 7] = [MACHINE, STORAGE, PROTOCOL, CORE, BACKUP, PEERS, SIDECAR];
+pub(crate) const CONDITIONS: [&str; 8] = [MACHINE, STORAGE, PROTOCOL, CORE, BACKUP, PEERS, SIDECAR, WRITES];
 
 /// Messages are truncated because they may be read back from a status, which tenants can write.
 const MAX_MESSAGE_LENGTH: usize = 700;
@@ -51,6 +52,7 @@ pub(crate) enum ProblemReason {
     PeersUnreachable,
     ArchivesUnreachable,
     SidecarUnreachable,
+    WriteRefused,
 }
 
 impl ProblemReason {
@@ -72,6 +74,7 @@ impl ProblemReason {
             Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured | Self::BackupDamaged => BACKUP,
             Self::PeersUnreachable | Self::ArchivesUnreachable => PEERS,
             Self::SidecarUnreachable => SIDECAR,
+            Self::WriteRefused => WRITES,
         }
     }
 
@@ -85,7 +88,8 @@ impl ProblemReason {
             | Self::ForeignBackup
             | Self::BackupMisconfigured
             | Self::BackupDamaged
-            | Self::SidecarUnreachable => None,
+            | Self::SidecarUnreachable
+            | Self::WriteRefused => None,
             Self::MachineUnreachable => Some("the pod's machine may be unreachable"),
             Self::VolumeFull => Some("the volume is full"),
             Self::DataCorrupt => Some("the node's data is corrupt"),

@@ -13,7 +13,6 @@ use crate::controller::model::node::Node;
 use crate::controller::model::template;
 use crate::controller::resources;
 use crate::crd::StellarNode;
-use crate::kubernetes::api::ApiError;
 use crate::kubernetes::field_error::MAX_MESSAGE_CHARS;
 use crate::kubernetes::stored::runs;
 use crate::util::json::Json;
@@ -51,16 +50,11 @@ pub(crate) fn pending_stateful_set(node: &StellarNode, built: &Built, stored: &S
 /// A server-side apply fails with 500 if the object has an unknown field or a malformed quantity. So does any write
 /// while another admission webhook is down.
 pub(crate) fn lasting_refusal(error: &ApplyError, earlier_failures: u32) -> Option<Answer> {
-    let ApplyError::Api(ApiError::Refused(status)) = error else {
-        return None;
-    };
-
-    let is_unavailable = matches!(status.code, 429 | 502..=504);
-    if earlier_failures < TOLERATED_FAILURES || error.is_conflict() || is_unavailable {
+    if earlier_failures < TOLERATED_FAILURES || error.is_conflict() {
         return None;
     }
     Some(Answer {
-        refused: Some(status.message.clone()),
+        refused: Some(error.refusal()?.to_owned()),
         ..Answer::default()
     })
 }
@@ -82,6 +76,7 @@ mod tests {
 
     use super::*;
     use crate::controller::node::fixtures::{build_settings, horizon, reconciled_objects, validator};
+    use crate::kubernetes::api::ApiError;
     use crate::labels;
 
     fn pending(old: &StellarNode, new: &StellarNode) -> Option<Value> {

@@ -22,6 +22,7 @@ use crate::controller::model::options::Spacing;
 use crate::controller::model::organisation::{MaintenancePoll, MaintenanceReports};
 use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
 use crate::controller::model::quorum_report::QuorumReports;
+use crate::controller::model::refused_write::RefusedWrite;
 use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::roster::{Details, PollResults, Roster};
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
@@ -80,6 +81,8 @@ pub struct Observed {
     pub(crate) unreachable_sidecars: BTreeSet<String>,
     /// The UIDs of the Horizon pods that report having no connection to their database.
     pub(crate) horizons_without_database: Shared<BTreeSet<String>>,
+    /// The writes that the API server refused in the last cycles.
+    pub(crate) refused_writes: Vec<RefusedWrite>,
     /// The namespaces whose caches may be stale or incomplete.
     pub(crate) unsynced_namespaces: BTreeSet<String>,
     /// The spacing between restarts. This is a setting, but the released `Options` type cannot gain a field.
@@ -109,6 +112,7 @@ impl Observed {
             diagnostics: Shared::default(),
             unreachable_sidecars: BTreeSet::new(),
             horizons_without_database: Shared::default(),
+            refused_writes: Vec::new(),
             unsynced_namespaces: BTreeSet::new(),
             spacing: Spacing::default(),
         }
@@ -289,6 +293,7 @@ impl Observed {
             diagnostics: self.diagnostics.clone(),
             unreachable_sidecars: self.unreachable_sidecars.clone(),
             horizons_without_database: self.horizons_without_database.clone(),
+            refused_writes: self.refused_writes.clone(),
             unsynced_namespaces: self.unsynced_namespaces.clone(),
             spacing: self.spacing,
         }

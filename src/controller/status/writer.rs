@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use ahash::AHashMap;
 use futures::{StreamExt as _, stream};
+use kube::runtime::events::EventType;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,9 +26,11 @@ use super::peers::PeersReport;
 use super::report::Report;
 use crate::controller::apply::{ApplyError, StatusPatcher};
 use crate::controller::model::ledger_condition::LedgerCondition;
+use crate::controller::model::problems::ProblemReason;
 use crate::controller::observe::cached_node::CachedNode;
 use crate::controller::observe::caches::Caches;
 use crate::crd::{AddedStatus, StellarNode};
+use crate::kubernetes::api::ApiError;
 use crate::peers::NodeId;
 use crate::util::clock;
 use crate::util::retry::retry_after;
@@ -233,8 +236,24 @@ impl StatusWriter {
             Ok(()) => Outcome::Written,
             Err(error) => {
                 log_failure(&error, id);
+                self.report_refusal(&error, id);
                 Outcome::Failed
             }
+        }
+    }
+
+    /// Publishes an Event if a policy or a missing permission forbids the write, because no condition can say so.
+    fn report_refusal(&self, error: &ApplyError, id: &NodeId) {
+        if let ApplyError::Api(ApiError::Refused(status)) = error
+            && ApiError::is_final(status.code)
+        {
+            let reason = ProblemReason::WriteRefused.as_str();
+            let message = format!(
+                "the status is outdated, because the operator cannot write it: {}",
+                status.message
+            );
+            self.events
+                .report(id, EventType::Warning, reason, "WriteStatus", message);
         }
     }
 

@@ -21,6 +21,7 @@ use super::{GroupDecisions, peer_list_on_same_network, restart_status, restarts}
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, PodBlocked};
 use crate::controller::model::options::Options;
 use crate::controller::model::problems::Problem;
+use crate::controller::model::refused_write::RefusedWrite;
 use crate::controller::model::roster::Details;
 use crate::controller::model::severity::Condition;
 use crate::controller::model::severity::Severity::{self, Healthy, NeedsUser, Waiting};
@@ -76,8 +77,9 @@ impl ConnectedCondition {
 /// 1. A PVC that is being deleted, or an unreachable machine. If the node also has a shared key, that is reported.
 /// 2. A StatefulSet that is leaving, misconfigured or not running the node.
 /// 3. An imminent restart of a pod that is not up.
-/// 4. The most severe of: a shared key, a blocked pod, a restart by pod deletion, an unusable peer list, unreachable
-///    members, stellar-core's state, the findings, and a blocked restart request. Notes on drains and pending restarts only extend the message.
+/// 4. The most severe of: a shared key, a blocked pod, a refused write, a restart by pod deletion, an unusable peer list,
+///    unreachable members, stellar-core's state, the findings, and a blocked restart request. Notes on drains and pending
+///    restarts only extend the message.
 ///
 /// `report` contains peer discovery's findings, and exists only for validators.
 pub(super) fn evaluate(
@@ -123,6 +125,9 @@ pub(super) fn evaluate(
     let candidates = [
         check_shared_key(observed, validator),
         check_blocked_pod(validator, node),
+        RefusedWrite::problem_for(&observed.refused_writes, validator)
+            .as_ref()
+            .map(from_problem),
         pod_deletion.map(|restart| restart.condition.clone()),
         check_peer_list(snapshot, validator),
         unreachable::peers_problem(observed, validator, details)

@@ -40,6 +40,7 @@ fn documented_condition_reasons_match_the_code() {
         ("Stalled", "StorageHealthy"),
         ("Stalled", "ProtocolSupported"),
         ("Stalled", "BackupCurrent"),
+        ("Stalled", "WritesAccepted"),
         ("Stalled", "Voting"),
         ("Stalled", "SeedInUse"),
         ("Stalled", "Reachable"),

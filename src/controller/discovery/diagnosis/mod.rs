@@ -16,6 +16,7 @@ mod wipes;
 
 use super::plan::Plan;
 use super::probing;
+use crate::controller::model::refused_write::RefusedWrite;
 use crate::controller::observe::observed::Observed;
 pub(super) use causes::QuorumBlockers;
 
@@ -42,6 +43,18 @@ pub(super) fn add_diagnoses(observed: &Observed, quorum_blockers: &QuorumBlocker
     hangs::report(plan);
     machines::report(lost_machines, plan);
     deleted_pvcs::report(observed, plan);
+    report_refused_writes(observed, plan);
     wipes::advise(observed, plan);
     causes::report(observed, quorum_blockers, &startup_messages, plan);
+}
+
+/// A user-managed node shows a refused write in its own condition instead.
+fn report_refused_writes(observed: &Observed, plan: &mut Plan) {
+    for validator in &observed.snapshot.validators {
+        if let Some(problem) = RefusedWrite::problem_for(&observed.refused_writes, validator)
+            && !observed.roster.is_user_managed(validator)
+        {
+            plan.problems.entry(validator.id.clone()).or_default().push(problem);
+        }
+    }
 }

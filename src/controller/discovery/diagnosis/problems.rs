@@ -118,7 +118,10 @@ fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_proto
 fn may_persist(problem: &Problem, target: &DiagnosticsTarget) -> bool {
     match problem.reason {
         // Polling does not reveal these problems, so they are over.
-        ProblemReason::DataCorrupt | ProblemReason::DatabaseTooNew | ProblemReason::PvcDeleted => false,
+        ProblemReason::DataCorrupt
+        | ProblemReason::DatabaseTooNew
+        | ProblemReason::PvcDeleted
+        | ProblemReason::WriteRefused => false,
         // A validator shows this problem in a termination message, but Horizon has to be polled.
         ProblemReason::DatabaseUnusable => target.horizon_ip.is_some(),
         ProblemReason::SidecarUnreachable => target.is_ready,

@@ -8,8 +8,9 @@ use serde_json::json;
 use super::{Execution, run_concurrently};
 use crate::controller::apply::ApplyError;
 use crate::controller::discovery::apply;
-use crate::controller::discovery::write_failures::{self, LogLines, Subject, lines};
+use crate::controller::discovery::write_failures::{LogLines, lines};
 use crate::controller::model::ledger_condition::LedgerReason;
+use crate::controller::model::refused_write::WriteTarget;
 use crate::controller::model::snapshot::{Pod, Validator};
 use crate::controller::recovery::{IssuedPermit, StopForInspection};
 use crate::labels;
@@ -126,7 +127,7 @@ impl Execution<'_> {
     /// cycle to retry.
     pub(super) fn ok_or_log<T>(&self, result: Result<T, ApplyError>, node: &NodeId, lines: &LogLines) -> Option<T> {
         if let Err(error) = &result {
-            write_failures::log(self.failures, error, Subject::Validator(node), lines);
+            self.failures.log(error, WriteTarget::Validator(node.clone()), lines);
         }
         result.ok()
     }

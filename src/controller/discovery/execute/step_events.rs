@@ -8,7 +8,8 @@ use kube::runtime::events::EventType;
 use super::Execution;
 use crate::controller::apply::ApplyError;
 use crate::controller::discovery::quorum_reports;
-use crate::controller::discovery::write_failures::{self, FailureKind, Subject, lines};
+use crate::controller::discovery::write_failures::{FailureKind, lines};
+use crate::controller::model::refused_write::WriteTarget;
 use crate::controller::model::snapshot::{Cause, ListId};
 use crate::controller::model::template;
 use crate::controller::recovery::{hangs, lagging};
@@ -20,7 +21,9 @@ use crate::util::error_chain;
 
 impl Execution<'_> {
     pub(super) fn report_failed_step(&self, node: &NodeId, error: &ApplyError) {
-        let kind = write_failures::log(self.failures, error, Subject::Validator(node), &lines::ROLLOUT_STEP);
+        let kind = self
+            .failures
+            .log(error, WriteTarget::Validator(node.clone()), &lines::ROLLOUT_STEP);
         if kind != FailureKind::NewFailure {
             return;
         }
