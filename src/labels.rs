@@ -129,9 +129,12 @@ pub const SLOT_GIVEN_BACK: &str = "stellar.org/turn-given-back";
 pub const APPROVE_RESTART: &str = "stellar.org/approve-restart";
 /// Annotation of a StellarNode, a user-managed StatefulSet or a namespace: any value except `false` pauses restarts.
 pub const PAUSE_RESTARTS: &str = "stellar.org/pause-restarts";
-/// Annotation of a StellarNode or a user-managed StatefulSet: each new value restarts the validator once, when it gets
-/// a restart slot. The pod template stores a digest of the last applied value.
+/// Annotation of a StellarNode or a user-managed StatefulSet: each new value restarts the node once; a validator waits
+/// for a restart slot. The pod template stores a digest of the last applied value.
 pub const RESTART: &str = "stellar.org/restart";
+/// Start of the value that `stellar-operator restart` gives to [`RESTART`] for Horizon and RPC. Only such a value replaces
+/// a pod that an earlier release built.
+pub(crate) const REBUILD_PREFIX: &str = "rebuild-";
 /// Annotation of a StatefulSet (metadata): the fields that another program changed, see `Drift`.
 pub const DRIFTED: &str = "stellar.org/drifted";
 /// Annotation of a StatefulSet (metadata): another program's edit of the pod template, which waits for a restart slot.
@@ -190,6 +193,9 @@ pub(crate) const RESTART_ANYWAY: &str = "stellar.org/restart-anyway";
 /// Annotation of a StellarNode: the validator's public key, so that the first quorum set can be generated before a pod
 /// has reported the key.
 pub(crate) const PUBLIC_KEY: &str = "stellar.org/public-key";
+/// Annotation of a StellarNode: how many validators its new network has. Once they all exist, the first quorum set is
+/// generated without waiting for `--quiet`.
+pub(crate) const VALIDATOR_COUNT: &str = "stellar.org/validator-count";
 /// The `unhealthyPodEvictionPolicy` with which a PodDisruptionBudget also protects pods that are not Ready.
 pub(crate) const STRICT_EVICTION: &str = "IfHealthyBudget";
 /// Annotation of a Horizon or SorobanRpc pod template: hash of the settings that are derived from the network's
@@ -229,6 +235,7 @@ pub(crate) fn is_operator_annotation(name: &str) -> bool {
             HANG_RESTART,
             ROLLOUT,
             PUBLIC_KEY,
+            VALIDATOR_COUNT,
             ADDED,
             STANDING,
             LIST_VERSION,
@@ -365,6 +372,8 @@ pub const MANAGER_REPLICAS: &str = "stellar-operator-replicas";
 pub const MANAGER_ROLLOUT: &str = "stellar-operator-rollout";
 /// Field manager of the edits by other programs that have waited for a restart slot.
 pub(crate) const MANAGER_EDITS: &str = "stellar-operator-edits";
+/// Field manager of the labels that a StatefulSet or Deployment gets from `spec.podLabels` after its creation.
+pub(crate) const MANAGER_LABELS: &str = "stellar-operator-labels";
 /// Field manager of discovery's part of a StellarNode's status.
 pub const MANAGER_PEERS_STATUS: &str = "stellar-operator-peers-status";
 /// Field manager of the controller's part of a StellarNode's status.

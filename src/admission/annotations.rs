@@ -31,7 +31,7 @@ fn user_annotations() -> impl Iterator<Item = &'static str> {
     labels::USER_ANNOTATIONS
         .into_iter()
         .chain(labels::JOIN_ANNOTATIONS)
-        .chain([labels::RESTART_ANYWAY, labels::PUBLIC_KEY])
+        .chain([labels::RESTART_ANYWAY, labels::PUBLIC_KEY, labels::VALIDATOR_COUNT])
 }
 
 /// A domain that merely resembles `stellar.org` may belong to someone else, so it gets a warning only if the whole name

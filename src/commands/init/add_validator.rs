@@ -135,6 +135,7 @@ impl Addition {
         let is_gitops = generator.path != main_path;
         let entry = generator_entry(&generator.entry, &name, is_gitops);
         let mut kustomization = add_list_item(&main_text, "resources", &manifest_file)?;
+        kustomization = raise_validator_count(&kustomization, validators.len() + 1);
         let mut secrets_kustomization = None;
         if is_gitops {
             secrets_kustomization = Some(add_list_item(&generators_text, "secretGenerator", &entry)?);
@@ -250,6 +251,28 @@ fn is_name_free(name: &str, directory: &Path, generators_text: &str) -> bool {
 
 fn add_list_item(text: &str, key: &'static str, item: &str) -> Result<String, AddError> {
     list_edit::with_item(text, key, item).ok_or(AddError::Layout(key))
+}
+
+/// Raises the number after each mention of the count's annotation by one, and at least to `min`.
+///
+/// A count that is too high only delays the first start. With too low a count, the network could start without the
+/// new validator.
+fn raise_validator_count(kustomization: &str, min: usize) -> String {
+    let mut parts = kustomization.split(labels::VALIDATOR_COUNT);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+
+    for part in parts {
+        let value = part.trim_start_matches(['"', '\'', ':', ' ']);
+        let rest = value.trim_start_matches(|character: char| character.is_ascii_digit());
+        let separator = part.strip_suffix(value).unwrap_or_default();
+
+        text += labels::VALIDATOR_COUNT;
+        match value.strip_suffix(rest).unwrap_or_default().parse::<u16>() {
+            Ok(count) => text += &format!("{separator}{}{rest}", min.max(usize::from(count) + 1)),
+            Err(_) => text += part,
+        }
+    }
+    text
 }
 
 /// Returns the validators of private networks in the files that the kustomization at `path` lists as resources.

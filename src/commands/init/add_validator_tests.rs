@@ -119,7 +119,7 @@ fn user_edits_are_kept_and_only_shared_settings_are_copied() {
     let kustomization = directory.read(KUSTOMIZATION);
     let lines = kustomization.split_inclusive("\r\n");
     let other_lines: String = lines.filter(|line| !line.contains("validator-5")).collect();
-    assert_eq!(other_lines, old_kustomization);
+    assert_eq!(other_lines, old_kustomization.replace("count: \"4\"", "count: \"5\""));
     assert_eq!(directory.read("validators.yaml"), old_validators);
 
     let generator = json!({ "name": "validator-5-seed", "envs": ["secrets/validator-5.env"] });
@@ -275,4 +275,37 @@ fn output_suggests_applying_all_secrets_only_if_every_seed_is_verified() {
         output.contains("kubectl create secret") && !output.contains("Warning"),
         "{output}"
     );
+}
+
+#[test]
+fn validator_count_is_never_left_too_low() {
+    const COUNT: &str = r#"stellar.org/validator-count: "4""#;
+
+    for (case, edited, expected) in [
+        ("as written", COUNT, r#"stellar.org/validator-count: "5""#),
+        (
+            "other quotes",
+            "'stellar.org/validator-count':  '4'",
+            "'stellar.org/validator-count':  '5'",
+        ),
+        (
+            "already too low",
+            r#"stellar.org/validator-count: "2""#,
+            r#"stellar.org/validator-count: "5""#,
+        ),
+        (
+            "validators elsewhere",
+            r#"stellar.org/validator-count: "9""#,
+            r#"stellar.org/validator-count: "10""#,
+        ),
+        ("no count, as in an earlier release", "note: none", "note: none"),
+    ] {
+        let directory = NetworkDirectory::new(&[]);
+        assert!(directory.read(KUSTOMIZATION).contains(COUNT));
+        directory.edit(KUSTOMIZATION, |text| text.replace(COUNT, edited));
+
+        directory.add_validator().unwrap();
+
+        assert!(directory.read(KUSTOMIZATION).contains(expected), "{case}");
+    }
 }

@@ -130,6 +130,7 @@ impl NewNetwork {
                 &self.backup.as_ref().map(ToString::to_string).unwrap_or_default(),
             ),
             ("{protocol}", &protocol),
+            ("{validator_count}", &self.seeds.len().to_string()),
             ("{root}", self.root.expose()),
             ("{retention}", if self.is_throwaway { "Delete" } else { "Retain" }),
         ];

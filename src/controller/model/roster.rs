@@ -60,6 +60,8 @@ pub(crate) struct Details {
     /// The value of the [`RESTART_ANYWAY`](crate::labels::RESTART_ANYWAY) annotation, with which the user overrides a
     /// blocked restart.
     pub(crate) restart_anyway: Option<String>,
+    /// The value of the [`VALIDATOR_COUNT`](crate::labels::VALIDATOR_COUNT) annotation, if that is a number.
+    pub(crate) validator_count: Option<u16>,
     /// The reason, as recorded on the pod, why quorum reports block its restart.
     pub(crate) veto: Option<Arc<Veto>>,
     /// Set if the pod template of a StellarNode was built from an older spec.

@@ -45,6 +45,10 @@ pub(super) fn for_validator(
         upgrades: votes::for_validator(node, cached.map(|cached| &cached.added), pod).into(),
         organisation: cached.and_then(|cached| organisations::membership(cached, pod)),
         restart_anyway: node.annotations().get(labels::RESTART_ANYWAY).cloned(),
+        validator_count: node
+            .annotations()
+            .get(labels::VALIDATOR_COUNT)
+            .and_then(|text| text.trim().parse().ok()),
         veto: veto(pod),
         pending_update: None,
         has_waiting_edit: false,
@@ -101,11 +105,10 @@ fn set_change(node: &StellarNode, stored: &StatefulSet) -> SetChange {
     let written_set_hash = stored.template_annotation(labels::QUORUM_SET);
 
     match generated_set::is_current(template, node) {
-        Some(true) => SetChange::None,
         Some(false) => SetChange::Generated,
         None if wants_generated_set || generated_set::fingerprint_of_pod(template).is_some() => SetChange::Kind,
         None if written_set_hash.is_some_and(|hash| *hash != quorum_hash(&node.spec)) => SetChange::Written,
-        None => SetChange::None,
+        Some(true) | None => SetChange::None,
     }
 }
 

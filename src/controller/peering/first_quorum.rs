@@ -6,7 +6,8 @@
 //! unaccounted for, it waits until the user copies an *approval hash* of the set and its risk into an annotation.
 //!
 //! Below, a *staying* validator is neither suspended nor being deleted. The *quiet period* (`--quiet`) follows the
-//! creation of a validator, and gives the others time to appear before the set is chosen.
+//! creation of a validator, and gives the others time to appear before the set is chosen. A new network skips that period if
+//! its validators say how many they are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,7 @@ use super::approval;
 use super::groups::Group;
 use super::tally::{has_voted_since_joining, is_staying, recorded_set};
 use crate::controller::model::options::Options;
+use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::{Volume, Volumes};
@@ -65,6 +67,7 @@ fn is_in_quiet_period(validator: &Validator, snapshot: &Snapshot, options: &Opti
 /// restored network gets the set recorded on its PVCs. Only a newly built set can need the user's approval.
 pub(super) fn for_group<'a>(
     snapshot: &Snapshot,
+    roster: &Roster,
     options: &Options,
     volumes: &'a Volumes,
     group: &Group<'a>,
@@ -78,10 +81,17 @@ pub(super) fn for_group<'a>(
     if let Some(unknown) = members.iter().find(|member| member.public_key.is_none()) {
         return Err(format!("the public key of {} is not known yet", unknown.id));
     }
-    if staying
+
+    let group_pvcs = volumes
+        .in_namespace(&group.id.namespace)
+        .map(|pvcs| volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, pvcs));
+    let is_complete_and_new = has_declared_size(roster, group, staying)
+        && group_pvcs.as_ref().is_some_and(Vec::is_empty)
+        && !has_earlier_pod(snapshot, group);
+    let may_grow = staying
         .iter()
-        .any(|validator| is_in_quiet_period(validator, snapshot, options))
-    {
+        .any(|validator| is_in_quiet_period(validator, snapshot, options));
+    if may_grow && !is_complete_and_new {
         return Err("the first quorum set is delayed briefly, in case more validators are created".to_owned());
     }
     if members.len() > MAX_GENERATED_VALIDATORS {
@@ -91,10 +101,9 @@ pub(super) fn for_group<'a>(
         ));
     }
 
-    let Some(namespace_pvcs) = volumes.in_namespace(&group.id.namespace) else {
+    let Some(group_pvcs) = group_pvcs else {
         return Err("waiting for the operator to read the namespace's PVCs".to_owned());
     };
-    let group_pvcs = volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, namespace_pvcs);
 
     // The newest set on the PVCs is the set with which the network last voted, so reusing it leaves out no voter. If a
     // member is voting now, the running validators are more up to date than that record.
@@ -116,6 +125,26 @@ pub(super) fn for_group<'a>(
     }
 
     Ok(set)
+}
+
+/// Returns `true` if all of the group's validators are staying, and each declares exactly their number.
+fn has_declared_size(roster: &Roster, group: &Group<'_>, staying: &[&Validator]) -> bool {
+    let declared_size = |validator: &Validator| roster.get(&validator.id).validator_count.map(usize::from);
+    group.nodes.len() == staying.len()
+        && staying
+            .iter()
+            .all(|validator| declared_size(validator) == Some(staying.len()))
+}
+
+/// Returns `true` if a pod may belong to an earlier network, whose other validators may still be on their way.
+fn has_earlier_pod(snapshot: &Snapshot, group: &Group<'_>) -> bool {
+    let mut without_node = snapshot.keys_without_node.iter();
+    without_node.any(|(namespace, _)| *namespace == group.id.namespace)
+        || group.validators.iter().any(|validator| {
+            // A new network's stellar-core cannot start before its first set exists.
+            let has_started = validator.pod.as_ref().is_some_and(|pod| pod.started.is_some());
+            has_started || validator.is_voting() || has_voted_since_joining(validator)
+        })
 }
 
 /// Returns the validators for the first set. If some have already voted, the others are added later, step by step.

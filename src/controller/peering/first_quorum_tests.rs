@@ -8,11 +8,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::first_quorum::pvc_namespaces;
 use super::quorum_samples::{approve, network, new_validators, outcome, set, validator};
+use crate::controller::discovery::decide::make_plan;
+use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::volumes::{LedgerRecord, Volume, Volumes};
+use crate::controller::observe::observed::Observed;
 use crate::controller::samples::{at, member, snapshot, workload_mut};
 use crate::crd::Network;
 use crate::labels;
+use crate::peers::NodeId;
 
 /// Returns volumes that are older than any StellarNode. If `keys` is given, they record that quorum set.
 fn retained_volumes(names: &str, keys: Option<&str>) -> Vec<Volume> {
@@ -73,6 +77,56 @@ fn first_set_waits_until_all_active_validators_have_distinct_keys() {
         change_d(&mut validators[3]);
 
         assert_eq!(first_set(validators, empty_volumes("abcd")), expected, "{case}");
+    }
+}
+
+#[test]
+fn quiet_period_is_skipped_only_for_a_complete_new_network() {
+    type Change = fn(&mut Observed);
+    fn declare(observed: &mut Observed, names: &str, count: Option<u16>) {
+        for name in names.chars() {
+            observed
+                .roster
+                .get_mut(&NodeId::new("stellar", name.to_string()))
+                .validator_count = count;
+        }
+    }
+    fn find_volumes(observed: &mut Observed, volumes: Vec<Volume>) {
+        observed.volumes = Volumes::Read(BTreeMap::from([("stellar".to_owned(), volumes)]));
+    }
+    let run_orphan: Change = |observed| {
+        let orphan = ("stellar".to_owned(), "z".to_owned());
+        observed.snapshot.keys_without_node.extend([orphan]);
+    };
+    #[rustfmt::skip]
+    let cases: [(&str, Change, bool); 9] = [
+        ("complete", |_| {}, true),
+        ("a validator is missing", |observed| declare(observed, "abc", Some(4)), false),
+        ("a validator too many", |observed| declare(observed, "abc", Some(2)), false),
+        ("counts differ", |observed| declare(observed, "c", Some(4)), false),
+        ("no count on one", |observed| declare(observed, "c", None), false),
+        ("earlier PVC", |observed| find_volumes(observed, retained_volumes("a", None)), false),
+        ("PVCs not read yet", |observed| observed.volumes = Volumes::Read(BTreeMap::new()), false),
+        ("pod without a StellarNode", run_orphan, false),
+        ("adopted pod", |observed| observed.snapshot.validators[0].pod = member("a", "10.0.0.1").pod, false),
+    ];
+
+    for (case, change, has_set) in cases {
+        let mut validators = new_validators("abc");
+        for validator in &mut validators {
+            validator.created = at(999);
+            validator.pod = None;
+        }
+        let mut observed = Observed::from(snapshot(validators));
+        declare(&mut observed, "abc", Some(3));
+        find_volumes(&mut observed, Vec::new());
+        change(&mut observed);
+
+        let plan = make_plan(&observed, &Options::default());
+
+        let status = &plan.reports[&NodeId::new("stellar", "a")].peers;
+        assert_eq!(status.quorum.is_some(), has_set, "{case}: {status:?}");
+        assert_eq!(status.quorum_held.as_deref(), (!has_set).then_some(DELAYED), "{case}");
     }
 }
 

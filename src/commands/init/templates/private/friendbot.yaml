@@ -54,7 +54,7 @@ spec:
           readinessProbe: { tcpSocket: { port: http }, periodSeconds: 1 }
           # Any response counts, and this path needs no other service.
           livenessProbe:
-            exec: { command: [curl, --silent, --max-time, "5", --output, /dev/null, "http://127.0.0.1:8004/alive"] }
+            exec: { command: [curl, --silent, --noproxy, "*", --max-time, "5", --output, /dev/null, "http://127.0.0.1:8004/alive"] }
             timeoutSeconds: 10
             failureThreshold: 24
             terminationGracePeriodSeconds: 20

@@ -44,6 +44,13 @@ patches:
       metadata: { name: protocol }
       spec: { validatorConfig: { upgrades: { protocolVersion: {protocol} } } }
 
+  # The first start waits only until this many validators exist. `init --add-validator` raises the number.
+  - target: { kind: StellarNode, name: {prefix}validator-.* }
+    patch: |
+      apiVersion: stellar.org/v1alpha1
+      kind: StellarNode
+      metadata: { name: count, annotations: { stellar.org/validator-count: "{validator_count}" } }
+
   # What all validators share.
   - target: { kind: StellarNode, name: {prefix}validator-.* }
     path: every-validator.yaml
