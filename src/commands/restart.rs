@@ -1,7 +1,7 @@
-//! `stellar-operator restart`: requests a restart of validators.
+//! `stellar-operator restart`: requests a restart of nodes.
 //!
 //! Deleting a pod directly could cost the network its quorum. This command only sets an annotation, and the operator
-//! restarts each validator once it gets a slot.
+//! restarts each validator once it gets a slot. Horizon and RPC get new pods at once.
 
 use std::io::{self, Write};
 
@@ -20,7 +20,7 @@ use crate::util::clock;
 /// Arguments of `restart`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RestartArgs {
-    /// The validators to restart: StellarNodes, StatefulSets with the label stellar.org/join, or individual pods of
+    /// The nodes to restart: StellarNodes of any type, StatefulSets with the label stellar.org/join, or individual pods of
     /// such StatefulSets
     #[arg(value_name = "NAME", required_unless_present = "all")]
     names: Vec<String>,
@@ -42,7 +42,8 @@ pub enum RestartError {
         #[source]
         source: ApiError,
     },
-    /// The node runs Horizon or RPC, which restart without a slot.
+    /// No longer returned, because Horizon and RPC can be restarted too.
+    #[doc(hidden)]
     #[error("{0} is not a validator: use `kubectl rollout restart deployment/{0}`")]
     NotValidator(String),
     #[error("failed to write the output")]
@@ -55,7 +56,7 @@ fn display_name(name: &str) -> &str {
 }
 
 impl RestartArgs {
-    /// Requests a restart of each validator, stopping at the first failure.
+    /// Requests a restart of each node, stopping at the first failure.
     pub async fn run(&self, out: &mut dyn Write) -> Result<(), RestartError> {
         let (client, namespace) = self.connection.open().await?;
         let stateful_sets = Api::namespaced(client.clone(), &namespace);
@@ -83,7 +84,10 @@ impl RestartArgs {
                 .request(target)
                 .await
                 .map_err(|error| api_error(name, error))?;
-            writeln!(out, "{object} restarts once the operator assigns it a restart slot")?;
+            match target {
+                Target::HorizonOrRpc(_) => writeln!(out, "{object} gets new pods now")?,
+                _ => writeln!(out, "{object} restarts once the operator assigns it a restart slot")?,
+            }
         }
 
         Ok(())
@@ -93,7 +97,8 @@ impl RestartArgs {
 /// The object that a name on the command line refers to.
 #[derive(Clone, Copy)]
 enum Target<'a> {
-    StellarNode(&'a str),
+    Validator(&'a str),
+    HorizonOrRpc(&'a str),
     /// All pods of a user-managed StatefulSet.
     StatefulSet(&'a str),
     /// One pod of a user-managed StatefulSet that may have several.
@@ -116,8 +121,8 @@ impl Restarter {
     /// Looks up a name. A StellarNode takes precedence over a user-managed node with the same name.
     async fn resolve<'a>(&self, name: &'a str) -> Result<Target<'a>, RestartError> {
         match deadline(self.nodes.get(name)).await {
-            Ok(node) if node.spec.node_type == NodeType::Validator => Ok(Target::StellarNode(name)),
-            Ok(_) => Err(RestartError::NotValidator(name.to_owned())),
+            Ok(node) if node.spec.node_type == NodeType::Validator => Ok(Target::Validator(name)),
+            Ok(_) => Ok(Target::HorizonOrRpc(name)),
             Err(error) if error.code() == Some(404) => {
                 self.resolve_user_managed(name).ok_or_else(|| api_error(name, error))
             }
@@ -145,10 +150,14 @@ impl Restarter {
     /// Requests the restart, and returns the target's `kind/name`.
     async fn request(&self, target: Target<'_>) -> Result<String, ApiError> {
         let params = PatchParams::default();
-        let restart = annotation_patch(labels::RESTART, Some(&self.requested_at));
+        let request = match target {
+            Target::HorizonOrRpc(_) => format!("{}{}", labels::REBUILD_PREFIX, self.requested_at),
+            _ => self.requested_at.clone(),
+        };
+        let restart = annotation_patch(labels::RESTART, Some(&request));
 
         match target {
-            Target::StellarNode(name) => {
+            Target::Validator(name) | Target::HorizonOrRpc(name) => {
                 deadline(self.nodes.patch_metadata(name, &params, &restart)).await?;
                 Ok(format!("stellarnode/{name}"))
             }

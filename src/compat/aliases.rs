@@ -1,7 +1,7 @@
 //! Keeps the public paths of revision 7f32745 working for items that have since been moved or renamed.
 //!
 //! Each module here contains the old names of one module of the crate, which re-exports them with `#[doc(hidden)]`.
-//! New code must not use these names. `tests/local/compatibility` checks them, and docs/library.md lists the changes
+//! New code must not use these names. `tests/local/compatibility` checks them, and docs/earlier-releases.md lists the changes
 //! that an alias cannot cover.
 
 use kube::runtime::events::EventType;

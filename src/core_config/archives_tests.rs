@@ -228,7 +228,7 @@ fn config_lists_local_archive_first_then_archives_served_by_peers() {
     let url = "http://c-0.c-headless.n.svc.example.org.:11700/{0}";
     assert_eq!(
         get_command("peer-c"),
-        format!("curl -sf --connect-timeout 3 --speed-limit 1024 --speed-time 60 {url} -o {{1}}")
+        format!("curl -sf --noproxy * --connect-timeout 3 --speed-limit 1024 --speed-time 60 {url} -o {{1}}")
     );
     assert!(config["HISTORY"]["peer-c"].get("put").is_none());
 

@@ -1,6 +1,9 @@
 //! The pod settings that every type of StellarNode has, such as scheduling, probes and sidecars.
 //!
 //! All fields are optional, and are copied into the pod template unchanged unless their description says otherwise.
+//!
+//! These types are released and cannot gain fields. [`complete`](super::complete) has the rest of the spec, and takes new
+//! fields.
 
 use k8s_openapi::api::core::v1::{EnvVar, LocalObjectReference, Probe, Toleration, TopologySpreadConstraint};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -15,7 +18,7 @@ pub struct PodSettings {
     /// Annotations to add to the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_annotations: Option<BTreeMap<String, String>>,
-    /// Labels to add to the pods. The operator's own labels (app.kubernetes.io/name, instance, component and managed-by) are not allowed.
+    /// Labels to add to the pods, and to their StatefulSet or Deployment. The operator's own labels (app.kubernetes.io/name, instance, component and managed-by) are not allowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_labels: Option<BTreeMap<String, String>>,
     /// Labels that a machine must have for the pods to run on it.

@@ -83,7 +83,7 @@ pub struct PeersStatus {
     /// Number of other members that the running pod loaded when it started. Absent if the pod does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loaded: Option<i32>,
-    /// Why a restart is pending: PeersChanged, NotLinked or SpecChanged.
+    /// Why a restart is pending: PeersChanged, NotLinked or SpecChanged. A hung or lagging validator shows as NotLinked, a follower as PeersChanged, and a requested restart or another program's edit as SpecChanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_restart: Option<String>,
     /// Hash of the pending change. If the operator runs with --restart manual, set the annotation stellar.org/approve-restart to this value to approve the restart.

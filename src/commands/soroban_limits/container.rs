@@ -62,8 +62,13 @@ impl Container {
         }
     }
 
+    /// Makes a request within the cluster, and so ignores any proxy in the environment.
     pub(super) async fn curl(&self, arguments: &[&str]) -> Result<String, LimitsError> {
-        self.run(&[&["curl", "-s", "-m", "10"], arguments].concat(), None).await
+        self.run(
+            &[&["curl", "-s", "--noproxy", "*", "-m", "10"], arguments].concat(),
+            None,
+        )
+        .await
     }
 
     /// Sends a command to stellar-core's HTTP port, and returns the response body.

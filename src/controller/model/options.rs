@@ -98,8 +98,8 @@ pub struct Options {
     #[arg(long, env = "CHANGE_WINDOW", default_value = "5s", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub change_window: Duration,
-    /// Maximum time for a ConfigMap change to reach the kubelets; restarts that reconnect a group wait until nothing has
-    /// changed for this long
+    /// Maximum time for a change to reach the kubelets, and for a new pod to vote. Restarts that reconnect a group wait
+    /// this long, and a repair gets twice this time to vote before the next validator changes; lowering it weakens both
     #[arg(long, env = "PROPAGATION", default_value = "30s", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub propagation: Duration,

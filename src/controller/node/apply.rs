@@ -86,9 +86,9 @@ impl Writer {
                 };
                 apply_object(&api, object, manager, Some(&preconditions)).await?;
             }
-            // StatefulSet annotations go through the status subresource, where webhooks cannot alter the pod template.
+            // A StatefulSet's metadata goes through the status subresource, where webhooks cannot alter the pod template.
             Change::Metadata(patch, manager)
-                if write.resource.kind == "StatefulSet" && patch["metadata"]["labels"].is_null() =>
+                if write.resource.kind == "StatefulSet" && patch["metadata"]["ownerReferences"].is_null() =>
             {
                 annotate_stateful_set(&self.client, namespace, &write.name, manager, patch).await?;
             }

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::decide::{Decision, Settings};
 use super::stored::Stored;
 use super::volume::{self, PvcCreator};
+use super::workload_labels;
 use super::write::{Write, delete_owned, ensure};
 use crate::controller::model::conditions::{ConditionType, Finding, Progressing, Ready};
 use crate::controller::model::diagnosis;
@@ -208,7 +209,7 @@ fn add_writes(
     }
 
     // The status is derived from the Deployment, so it has to be read again after a write.
-    let write = deployment_write(stored.deployment.as_ref(), deployment, &without_template)?;
+    let write = deployment_write(node, stored.deployment.as_ref(), deployment, &without_template)?;
     decision.again = write.is_some();
     writes.extend(write);
 
@@ -232,9 +233,10 @@ fn must_start_with_one_pod(node: &StellarNode, stored: &Stored) -> bool {
     runs_migrations && replicas <= 1 && ready_replicas(stored) == 0
 }
 
-/// Applies the whole Deployment if it is missing or outdated. Otherwise, leaves the pod template alone, because any
-/// difference in a rebuilt template would replace the pods.
+/// Applies the whole Deployment if it is missing or outdated, or the user has requested a restart. Otherwise, leaves the
+/// pod template alone, because any difference in a rebuilt template would replace the pods.
 fn deployment_write(
+    node: &StellarNode,
     existing: Option<&Deployment>,
     desired: Value,
     without_template: &Value,
@@ -246,8 +248,9 @@ fn deployment_write(
 
     // Any write requires the operator's `managed-by` label.
     resources::check_ours(existing)?;
-    if is_up_to_date(existing, &desired) {
-        return Ok(repair_deployment(existing, without_template));
+    if is_up_to_date(existing, &desired) && !horizon_rpc::is_restart_pending(node, existing) {
+        let write = workload_labels::update(node, existing).or_else(|| repair_deployment(existing, without_template));
+        return Ok(write);
     }
 
     // Before replacing the pods, also check that no other object controls the Deployment. The repair above has no such

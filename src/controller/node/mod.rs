@@ -33,4 +33,5 @@ pub(crate) mod refusals;
 pub mod stored;
 pub mod volume;
 mod workload;
+mod workload_labels;
 pub mod write;

@@ -6,8 +6,9 @@
 
 use serde_json::{Value, json};
 
+use super::LOCAL_CURL;
 use crate::core_config::pod_paths::ALIVE_PATH;
-use crate::labels::{API_PORT, HTTP_PORT};
+use crate::labels::{ADMIN_PORT, API_PORT, HTTP_PORT};
 
 const PERIOD_SECONDS: u32 = 10;
 /// A container is restarted after four minutes of failed probes.
@@ -32,7 +33,6 @@ pub(super) fn for_sidecar(port: u16) -> Value {
 
 pub(super) fn for_server(server: Server) -> Value {
     let paths = ScriptPaths {
-        api_port: API_PORT,
         core_port: HTTP_PORT,
         marker: "/tmp/synced-core",
     };
@@ -58,7 +58,6 @@ fn probe(kind: &str, action: &Value) -> Value {
 }
 
 struct ScriptPaths<'a> {
-    api_port: u16,
     core_port: u16,
     /// The file that identifies the captive core that was last in sync.
     marker: &'a str,
@@ -67,7 +66,8 @@ struct ScriptPaths<'a> {
 /// Returns a script that fails if the server or its captive core hangs. curl exits with 7 if a connection is refused,
 /// and with 28 on a timeout.
 ///
-/// Any response of the server counts, so the script requests a path that needs neither the database nor the core.
+/// Any response of the server counts, so the script requests a path that needs neither the database nor the core. For
+/// Horizon, that path is on the admin port, because with a read replica the API queries both databases for any path.
 ///
 /// A captive core is also silent during a catch-up. Its silence counts only if this same process was in sync, and has
 /// begun no catch-up since. The inode of the listening socket identifies the process even while it is silent. A
@@ -75,37 +75,47 @@ struct ScriptPaths<'a> {
 ///
 /// A core also blocks while Horizon reads no ledgers from it, because its database is down or its state is being built.
 /// Horizon serves offers in neither case.
+///
+/// A core that is stuck while it applies a ledger keeps saying `Synced!`, whereas in a halt it soon loses sync. For RPC,
+/// an old ledger therefore fails the probe unless the ledger has changed since the last probe. A locked database has the
+/// same effect on Horizon's core, so only an alert covers Horizon.
 fn script(server: Server, paths: &ScriptPaths<'_>) -> String {
-    let ScriptPaths {
-        api_port,
-        core_port,
-        marker,
-    } = paths;
+    let ScriptPaths { core_port, marker } = paths;
 
-    let check_api = format!(
-        "curl -s -m 4 -o /dev/null http://127.0.0.1:{api_port}/alive\n\
-         case $? in 7 | 28) echo 'the API does not respond'; exit 1 ;; esac\n"
+    let alive_port = if server == Server::Rpc { API_PORT } else { ADMIN_PORT };
+    let check_server = format!(
+        "{LOCAL_CURL} -s -m 4 -o /dev/null http://127.0.0.1:{alive_port}/alive\n\
+         case $? in 7 | 28) echo 'the server does not respond'; exit 1 ;; esac\n"
     );
-    let check_reader = match server {
-        Server::HorizonWithoutCore => return check_api,
-        Server::Rpc => String::new(),
-        Server::IngestingHorizon => {
-            format!("curl -sf -m 4 -o /dev/null 'http://127.0.0.1:{api_port}/offers?limit=1' || exit 0\n")
-        }
+    let (check_old_ledger, check_reader) = match server {
+        Server::HorizonWithoutCore => return check_server,
+        Server::Rpc => (
+            format!(
+                r#"ledger=$(echo "$info" | grep -o '"num" *: *[0-9]*')
+    grep -qsxF "$ledger" {marker}-ledger || {{ echo "$ledger" >{marker}-ledger; exit 0; }}"#
+            ),
+            String::new(),
+        ),
+        Server::IngestingHorizon => (
+            "exit 0".to_owned(),
+            format!("{LOCAL_CURL} -sf -m 4 -o /dev/null 'http://127.0.0.1:{API_PORT}/offers?limit=1' || exit 0\n"),
+        ),
     };
 
     format!(
-        r#"{check_api}set -- $(grep -hs ':{core_port:04X} 0*:0000 0A' /proc/net/tcp /proc/net/tcp6)
+        r#"{check_server}set -- $(grep -hs ':{core_port:04X} 0*:0000 0A' /proc/net/tcp /proc/net/tcp6)
 socket=${{10}}
-info=$(curl -s -m 4 http://127.0.0.1:{core_port}/info)
+info=$({LOCAL_CURL} -s -m 4 http://127.0.0.1:{core_port}/info)
 case $?:$info in
   28:*) ;;
   *'Catching up'*) rm -f {marker}; exit 0 ;;
-  *'Synced!'*) echo "$info" | grep -q '"age" *: *[0-9][0-9][0-9]' || echo "$socket" >{marker}; exit 0 ;;
+  *'Synced!'*)
+    echo "$info" | grep -q '"age" *: *[0-9][0-9][0-9]' || {{ echo "$socket" >{marker}; exit 0; }}
+    {check_old_ledger} ;;
   *) exit 0 ;;
 esac
 test -n "$socket" && grep -qsx "$socket" {marker} || exit 0
-{check_reader}echo 'the captive core was in sync, and does not respond'; exit 1"#
+{check_reader}echo 'the captive core was in sync, and now hangs'; exit 1"#
     )
 }
 

@@ -10,10 +10,12 @@ use tempfile::TempDir;
 use super::*;
 
 const FAKE_CURL: &str = r#"curl() {
+  case "$*" in *"--noproxy *"*) ;; *) echo 'the request would use a proxy' >&2 ;; esac
   case "$*" in
     */info) printf '%s' "$INFO"; return "$INFO_EXIT" ;;
     */offers*) return "$OFFERS_EXIT" ;;
-    *) return "$API_EXIT" ;;
+    *:8000/alive) return "$API_EXIT" ;;
+    *:6061/alive) return "$ADMIN_EXIT" ;;
   esac
 }"#;
 
@@ -26,8 +28,8 @@ const TIMEOUT: u8 = 28;
 #[derive(Clone, Copy, Debug)]
 enum State {
     Synced,
-    /// A restarted core briefly says `Synced!`. A ledger that is 100 s old or more does not count as in sync.
-    SyncedAtOldLedger,
+    /// The core says `Synced!` about the ledger with this number, which is too old to count as in sync.
+    SyncedAtOldLedger(u32),
     Halted,
     CatchingUp,
     CoreExited,
@@ -36,6 +38,8 @@ enum State {
     NewCoreUnresponsive,
     /// The core is blocked because Horizon reads no ledgers. Horizon's `/offers` then fails too.
     CoreWaitingForDatabase,
+    /// With a read replica, Horizon's API waits for the database on any path.
+    ApiWaitingForDatabase,
     ApiUnresponsive,
     ApiExited,
 }
@@ -57,18 +61,28 @@ impl Container {
 
     /// Returns `true` if the probe passes.
     fn probe(&mut self, state: State) -> bool {
-        let info = |state: &str, age: u32| format!(r#"{{ "ledger" : {{ "age" : {age} }}, "state" : "{state}" }}"#);
+        let ledger = match state {
+            State::SyncedAtOldLedger(number) => number,
+            _ => 7,
+        };
+        let info = |state: &str, age: u32| {
+            format!(r#"{{ "ledger" : {{ "age" : {age}, "num" : {ledger} }}, "state" : "{state}" }}"#)
+        };
         let (api_exit, info_exit, body) = match state {
             State::Synced => (0, 0, info("Synced!", 3)),
-            State::SyncedAtOldLedger => (0, 0, info("Synced!", 142)),
+            State::SyncedAtOldLedger(_) => (0, 0, info("Synced!", 142)),
             State::Halted => (0, 0, info("Joining SCP", 600)),
             State::CatchingUp => (0, 0, info("Catching up", 600)),
             State::CoreExited => (0, REFUSED, String::new()),
             State::CoreUnresponsive | State::NewCoreUnresponsive | State::CoreWaitingForDatabase => {
                 (0, TIMEOUT, String::new())
             }
-            State::ApiUnresponsive => (TIMEOUT, 0, info("Synced!", 3)),
+            State::ApiWaitingForDatabase | State::ApiUnresponsive => (TIMEOUT, 0, info("Synced!", 3)),
             State::ApiExited => (REFUSED, 0, info("Synced!", 3)),
+        };
+        let admin_exit = match state {
+            State::ApiWaitingForDatabase => 0,
+            _ => api_exit,
         };
         let offers_exit = match state {
             State::CoreWaitingForDatabase => HTTP_ERROR,
@@ -80,7 +94,6 @@ impl Container {
 
         let directory = self.directory.path().display();
         let paths = ScriptPaths {
-            api_port: API_PORT,
             core_port: self.core_socket.local_addr().unwrap().port(),
             marker: &format!("{directory}/marker"),
         };
@@ -89,6 +102,7 @@ impl Container {
             .env("INFO", body)
             .env("INFO_EXIT", info_exit.to_string())
             .env("API_EXIT", api_exit.to_string())
+            .env("ADMIN_EXIT", admin_exit.to_string())
             .env("OFFERS_EXIT", offers_exit.to_string())
             .output()
             .unwrap();
@@ -112,7 +126,7 @@ fn unresponsive_core_fails_probe_only_if_same_process_was_in_sync() {
         ("restart", &[Synced], NewCoreUnresponsive, true),
         (
             "restart with an old ledger",
-            &[SyncedAtOldLedger],
+            &[SyncedAtOldLedger(7)],
             CoreUnresponsive,
             true,
         ),
@@ -136,6 +150,43 @@ fn probe_passes_while_core_waits_for_horizon_database() {
     container.probe(State::Synced);
 
     assert!(container.probe(State::CoreWaitingForDatabase));
+    assert!(container.probe(State::ApiWaitingForDatabase));
+    assert!(Container::new(Server::HorizonWithoutCore).probe(State::ApiWaitingForDatabase));
+}
+
+#[test]
+fn core_that_stays_synced_at_one_old_ledger_fails_only_the_probe_of_rpc() {
+    use State::{CatchingUp, Halted, Synced, SyncedAtOldLedger as Old};
+
+    for (case, server, earlier, last, passes) in [
+        ("stuck", Server::Rpc, &[Synced, Old(7)][..], Old(7), false),
+        (
+            "stuck after being slow",
+            Server::Rpc,
+            &[Synced, Old(7), Old(8)],
+            Old(8),
+            false,
+        ),
+        ("slow", Server::Rpc, &[Synced, Old(7)], Old(70), true),
+        ("halt", Server::Rpc, &[Synced, Old(7)], Halted, true),
+        ("restart in a halt", Server::Rpc, &[Old(7)], Old(7), true),
+        ("catch-up", Server::Rpc, &[Synced, CatchingUp, Old(7)], Old(7), true),
+        (
+            "locked database",
+            Server::IngestingHorizon,
+            &[Synced, Old(7)],
+            Old(7),
+            true,
+        ),
+    ] {
+        let mut container = Container::new(server);
+
+        for &state in earlier {
+            assert!(container.probe(state), "{case}, {state:?}");
+        }
+
+        assert_eq!(container.probe(last), passes, "{case}");
+    }
 }
 
 #[test]

@@ -57,6 +57,9 @@ pub use crate::compat::adapters::{build, check, spec_hash};
 /// because it owns the files on existing volumes.
 const STELLAR_UID: i64 = 10_011_001;
 
+/// Starts a probe's request to its own pod. Without the option, curl would send the request to a proxy in `spec.env`.
+const LOCAL_CURL: &str = "curl --noproxy '*'";
+
 /// The reason why a StellarNode's objects cannot be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {

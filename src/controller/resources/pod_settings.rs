@@ -26,10 +26,7 @@ pub(super) struct OperatorParts {
 pub(super) fn template(parts: OperatorParts, spec: &StellarNodeSpec, added: &AddedSpec) -> Value {
     let pod = &spec.pod;
 
-    // The operator's labels take precedence, because its selectors depend on them.
-    let mut labels = json!(pod.pod_labels);
-    json_patch::merge(&mut labels, &parts.labels);
-
+    let labels = with_user_labels(&parts.labels, spec);
     let containers: Vec<&Value> = std::iter::once(&parts.main_container).chain(&pod.sidecars).collect();
     let volumes: Vec<&Value> = parts.volumes.iter().chain(&added.volumes).collect();
 
@@ -52,6 +49,15 @@ pub(super) fn template(parts: OperatorParts, spec: &StellarNodeSpec, added: &Add
             "volumes": volumes,
         })),
     })
+}
+
+/// Returns the labels of a pod, or of its StatefulSet or Deployment, on which policies often require the same labels.
+///
+/// The admission rules keep every label that the operator or its webhook acts on out of `spec.podLabels`.
+pub(super) fn with_user_labels(operator_labels: &Value, spec: &StellarNodeSpec) -> Value {
+    let mut labels = json!(spec.pod.pod_labels);
+    json_patch::merge(&mut labels, operator_labels);
+    labels
 }
 
 /// The probes that the spec sets for the main container. Each replaces the operator's default.

@@ -127,12 +127,12 @@ fn all_pod_settings_reach_the_pod_of_every_node_type_unchanged() {
         assert_eq!(main["readinessProbe"], spec["probes"]["readiness"], "{node_type}");
         assert_eq!(main["startupProbe"], spec["probes"]["startup"], "{node_type}");
 
-        // The labels go on the pods, but not on the workload or in its immutable selector.
+        // The labels go on the pods and the workload, but not into its immutable selector.
         let metadata = &workload["spec"]["template"]["metadata"];
         assert_eq!(metadata["labels"]["team"], "a", "{node_type}");
         assert_eq!(metadata["labels"]["app.kubernetes.io/instance"], "node", "{node_type}");
         assert_eq!(metadata["annotations"]["note"], "b", "{node_type}");
-        assert_eq!(workload["metadata"]["labels"].get("team"), None, "{node_type}");
+        assert_eq!(workload["metadata"]["labels"]["team"], "a", "{node_type}");
         let selector = &workload["spec"]["selector"]["matchLabels"];
         assert_eq!(selector.get("team"), None, "{node_type}");
     }

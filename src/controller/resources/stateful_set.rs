@@ -22,6 +22,7 @@ const CONFIG_SIZE_LIMIT: &str = "16Mi";
 
 pub(super) fn build(validator: &ValidatorInput<'_>) -> Value {
     let mut metadata = validator.metadata(&validator.name);
+    metadata["labels"] = pod_settings::with_user_labels(&metadata["labels"], validator.spec);
     metadata["annotations"] = json!({ labels::PEER_PORT: validator.config.peer_port().to_string() });
 
     let mut stateful_set = json!({

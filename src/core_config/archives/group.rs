@@ -94,9 +94,9 @@ pub(crate) fn member_host(NodeId { namespace, name }: &NodeId, domain: &str) -> 
     Some(format!("{}.svc.{domain}.", labels::pod_host(name, namespace)))
 }
 
-/// Returns the start of a command that downloads from a pod.
+/// Returns the start of a command that downloads from a pod, and so must use no proxy. No shell expands the `*`.
 fn in_cluster_curl() -> String {
-    format!("curl -sf --connect-timeout 3 {CURL_STALL_TIMEOUT}")
+    format!("curl -sf --noproxy * --connect-timeout 3 {CURL_STALL_TIMEOUT}")
 }
 
 pub(super) fn in_cluster_archive(url: &str) -> Value {

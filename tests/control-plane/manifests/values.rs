@@ -229,6 +229,24 @@ fn dashboard_can_be_disabled_while_monitoring_is_enabled() {
 }
 
 #[test]
+fn common_labels_reach_every_object_and_pod_but_no_selector() {
+    let mut values = json!({ "monitoring": { "enabled": true }, "certManager": { "enabled": true } });
+    let plain = render_with(&values);
+    values["commonLabels"] = json!({ "team": "a", "app.kubernetes.io/name": "other" });
+    let labelled = render_with(&values);
+
+    assert_eq!(plain.len(), labelled.len());
+    for (key, object) in &labelled {
+        let mut expected = plain[key].clone();
+        expected["metadata"]["labels"]["team"] = json!("a");
+        if object["kind"] == "Deployment" {
+            expected["spec"]["template"]["metadata"]["labels"]["team"] = json!("a");
+        }
+        assert_eq!(*object, expected, "{key:?}");
+    }
+}
+
+#[test]
 fn monitoring_labels_are_added_to_monitors_and_rules() {
     let objects = render_with(&json!({ "monitoring": { "enabled": true, "labels": { "release": "prometheus" } } }));
 

@@ -1,12 +1,15 @@
 //! Liveness probes restart the containers that hang, and no container that is only waiting.
 
+use std::fs;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 use test_kit::{Cluster, wait_for};
 use tokio::time::sleep;
 
-use crate::network::{LONG, Network, has_real_servers, signal_process, version};
+use crate::firewall::Firewall;
+use crate::network::{LONG, Network, find_process, has_real_servers, signal_process, version};
 use crate::{NAMESPACE, install};
 
 /// Twice as long as a liveness probe takes to restart a container.
@@ -99,6 +102,125 @@ async fn database_outage_is_named_and_restarts_nothing() {
     assert_eq!(network.probe_restarts(), [""; 0]);
 
     network.kubectl("scale statefulset/horizon-pgsql --replicas 1");
+    assert!(network.run("wait").0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frozen_database_restarts_no_horizon_with_a_read_replica() {
+    if !has_real_servers() {
+        return println!("skipped: a frozen database: the stand-ins have no database");
+    }
+    let network = network_with_servers().await;
+    let url = network.kubectl("exec deployment/horizon -c horizon -- printenv DATABASE_URL");
+    let (_, address) = url.trim().split_once("://").unwrap();
+    let env = json!([{ "name": "RO_DATABASE_URL", "value": format!("postgres://{address}") }]);
+    network.kubectl(&format!(
+        "patch stellarnode horizon --type merge -p {}",
+        json!({ "spec": { "env": env } })
+    ));
+    sleep(Duration::from_secs(10)).await;
+    network.kubectl("rollout status deployment/horizon --timeout=5m");
+    sleep(Duration::from_secs(30)).await;
+
+    // The cluster has a process namespace of its own.
+    let signal_database = |signal: &str| Command::new("pkill").args([signal, "-x", "postgres"]).status().unwrap();
+    assert!(signal_database("-STOP").success());
+    sleep(OUTAGE).await;
+
+    let restarts = network.probe_restarts();
+    assert!(
+        !restarts.iter().any(|restart| restart.ends_with("{horizon}")),
+        "{restarts:?}"
+    );
+    signal_database("-CONT");
+    assert!(network.run("wait").0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_halt_restarts_no_container() {
+    if !has_real_servers() {
+        return println!("skipped: a halt: the stand-ins' captive cores follow no network");
+    }
+    let network = Network::with_servers("--throwaway --validators 2 --horizon").await;
+    network.apply();
+    assert!(network.run("wait").0);
+    sleep(Duration::from_secs(30)).await;
+
+    let partition = Firewall::peer_port("validator-2");
+    sleep(OUTAGE).await;
+
+    let restart_counts = network.kubectl("get pods -o jsonpath={..restartCount}");
+    assert_eq!(network.probe_restarts(), [""; 0]);
+    assert!(restart_counts.split(' ').all(|count| count == "0"), "{restart_counts}");
+    drop(partition);
+    assert!(network.run("wait").0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rpc_with_a_stuck_captive_core_is_restarted() {
+    if !has_real_servers() {
+        return println!("skipped: a stuck captive core: the stand-ins have none");
+    }
+    let network = network_with_servers().await;
+    sleep(Duration::from_secs(30)).await;
+
+    // Only the thread that applies ledgers writes to RPC's pipe, which is descriptor 3. strace holds that write.
+    let core = find_process("rpc-", "stellar-core\0");
+    let pipe = fs::read_link(core.join("fd/3")).unwrap();
+    let mut strace = Command::new("strace")
+        .args([
+            "-f",
+            "-o",
+            "/dev/null",
+            "-e",
+            "trace=write",
+            "-e",
+            "inject=write:delay_enter=900s",
+            "-P",
+        ])
+        .arg(pipe)
+        .arg("-p")
+        .arg(core.file_name().unwrap())
+        .spawn()
+        .unwrap();
+    let stuck_at = Instant::now();
+    sleep(Duration::from_secs(150)).await;
+    let info = network.kubectl("exec deployment/rpc -c stellar-rpc -- curl -s -m 5 http://127.0.0.1:11626/info");
+    assert!(info.contains("Synced!"), "{info}");
+
+    wait_for("the restart", LONG, async || {
+        sleep(Duration::from_secs(5)).await;
+        (!network.probe_restarts().is_empty()).then_some(())
+    })
+    .await;
+    println!("the restart began after {:.0?}", stuck_at.elapsed());
+    strace.kill().unwrap();
+    strace.wait().unwrap();
+
+    sleep(Duration::from_secs(30)).await;
+    assert!(network.run("wait").0);
+    let restarts = network.probe_restarts();
+    assert!(
+        restarts.len() == 1 && restarts[0].ends_with("{stellar-rpc}"),
+        "{restarts:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_become_ready_behind_a_proxy() {
+    let network = Network::with_servers("--throwaway --validators 2").await;
+    // Nothing listens on this port of the pod, so each request that uses the proxy fails.
+    let proxy = "{name: http_proxy, value: 'http://127.0.0.1:3128'}";
+    network.edit("every-validator.yaml", "env: [", &format!("env: [{proxy}, "));
+    network.edit("rpc.yaml", "spec:\n", &format!("spec:\n  env: [{proxy}]\n"));
+    network.apply();
+    assert!(network.run("wait").0);
+
+    let rpc_pods = || network.kubectl("get pods -l app.kubernetes.io/instance=rpc -o name");
+    let old_pods = rpc_pods();
+    network.run_checked("restart rpc");
+    wait_for("a new pod", LONG, async || (rpc_pods() != old_pods).then_some(())).await;
+
     assert!(network.run("wait").0);
 }
 

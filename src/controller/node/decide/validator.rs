@@ -20,7 +20,7 @@ use crate::controller::node::stored::{Orphan, Stored};
 use crate::controller::node::volume::{self, PvcCreator};
 use crate::controller::node::workload::{DesiredWorkload, Part, WorkloadStep, extra_pods_warning};
 use crate::controller::node::write::{Write, ensure};
-use crate::controller::node::{drift, ledger};
+use crate::controller::node::{drift, ledger, workload_labels};
 use crate::controller::resources::{self, BuildError, Obstacle, ValidatorObjects};
 use crate::controller::status::node::{in_use, invalid, name_conflict, not_ours};
 use crate::controller::status::validator::{Running, ready_replicas};
@@ -87,9 +87,10 @@ fn add_validator_writes(
     decision: &mut Decision,
 ) -> Result<(), Obstacle> {
     if let Some(stateful_set) = stored.managed_stateful_set() {
-        // Adoption changes the StatefulSet's resource version, so the other writes need a fresh read (`again`).
-        if let Some(adoption) = adoption(node, stateful_set)? {
-            decision.writes.push(adoption);
+        // These writes change the StatefulSet's resource version, so the others need a fresh read (`again`).
+        let adoption = adoption(node, stateful_set)?;
+        if let Some(write) = workload_labels::update(node, stateful_set).or(adoption) {
+            decision.writes.push(write);
             decision.again = true;
             return Ok(());
         }

@@ -16,7 +16,7 @@ use k8s_openapi::api::core::v1::EnvVar;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use super::{CONFIG_DIR, HorizonRpcObjects};
+use super::{CONFIG_DIR, HorizonRpcObjects, is_restart_pending};
 use crate::controller::model::node::Node;
 use crate::controller::model::upstream::{CaptiveQuorumSet, Upstream};
 use crate::controller::resources::{BuildError, BuildSettings, check_admission, compute, container_security, liveness};
@@ -120,7 +120,7 @@ fn upstream_hash(upstream: &Upstream) -> String {
 /// Returns the Deployment's existing quorum set if the pod should keep it instead of restarting with `latest`.
 ///
 /// A `Recreate` Deployment stops its pod before it starts the next, so every update is an outage. Its quorum set is
-/// therefore kept, unless a changed spec replaces the pod anyway.
+/// therefore kept, unless a changed spec or a requested restart replaces the pod anyway.
 ///
 /// `can_stand_in_for` checks that keeping the old set is safe. Every quorum of `latest` must satisfy the old set, so
 /// that the node keeps up with the network. No minority of `latest` may satisfy it, so that the node follows no fork.
@@ -129,7 +129,8 @@ fn quorum_set_to_keep(node: Node<'_>, deployment: &Deployment, latest: &CaptiveQ
     let pod_metadata = spec.template.metadata.as_ref()?;
     let update_causes_outage = spec.strategy.as_ref()?.type_.as_deref() == Some("Recreate");
     let applied_spec_hash = stored::template_from(pod_metadata);
-    if !update_causes_outage || applied_spec_hash != Some(&node.spec_hash()) {
+    let is_replaced_anyway = applied_spec_hash != Some(&node.spec_hash()) || is_restart_pending(node.base, deployment);
+    if !update_causes_outage || is_replaced_anyway {
         return None;
     }
 

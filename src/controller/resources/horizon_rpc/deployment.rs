@@ -28,6 +28,8 @@ const PROGRESS_MARGIN_SECONDS: i64 = 3600;
 
 pub(super) fn build(consumer: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
     let mut deployment = always_applied_fields(consumer);
+    let labels = &mut deployment["metadata"]["labels"];
+    *labels = pod_settings::with_user_labels(labels, consumer.spec);
     deployment["spec"] = json!({
         "replicas": consumer.replicas(),
         "selector": { "matchLabels": selector(&consumer.name) },
@@ -69,6 +71,7 @@ fn strategy(consumer: &ConsumerInput<'_>) -> Value {
 fn template(consumer: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
     let mut annotations = consumer.spec.pod.pod_annotations.clone().unwrap_or_default();
     annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(consumer.spec, consumer.added));
+    annotations.insert(labels::RESTART.to_owned(), consumer.restart.clone().unwrap_or_default());
     // Tell the cluster autoscaler that the `/tmp` volume is no reason to keep the pod's machine.
     let safe_to_evict = annotations.entry(labels::SAFE_TO_EVICT.to_owned());
     safe_to_evict.or_insert_with(|| TMP_VOLUME.to_owned());

@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use super::{ConsumerInput, env, script_probe};
-use crate::controller::resources::BuildError;
+use crate::controller::resources::{BuildError, LOCAL_CURL};
 use crate::crd::HorizonConfig;
 use crate::labels;
 
@@ -68,7 +68,7 @@ pub(super) fn readiness(config: &HorizonConfig) -> Value {
     if config.enable_ingest {
         let port = labels::API_PORT;
         return script_probe(&format!(
-            "status() {{ curl -s -m 2 -o /dev/null -w '%{{http_code}}' \"http://127.0.0.1:{port}/$1\"; }}\n\
+            "status() {{ {LOCAL_CURL} -s -m 2 -o /dev/null -w '%{{http_code}}' \"http://127.0.0.1:{port}/$1\"; }}\n\
              case $(status health) in 200 | 429) ;; *) exit 1 ;; esac\n\
              test -e {HAD_STATE} && exit\n\
              case $(status 'offers?limit=1') in 200) touch {HAD_STATE} ;; 429 | 500) ;; *) exit 1 ;; esac"

@@ -7,16 +7,19 @@
 pub(crate) mod consumer;
 mod deployment;
 mod horizon;
+mod restart;
 mod rpc;
 
 pub(super) use horizon::IMAGE as HORIZON_IMAGE;
 use kube::{Resource as _, ResourceExt as _};
+pub(crate) use restart::is_restart_pending;
 pub(super) use rpc::IMAGE as RPC_IMAGE;
 use serde_json::{Value, json};
 
 use super::{BuildError, owned_metadata, pvc, selector};
 use crate::controller::model::node::Node;
 use crate::controller::model::options::PodSecurity;
+use crate::controller::model::template::requested_restart;
 use crate::controller::model::upstream::needs_upstream;
 use crate::core_config::TestingKeys;
 use crate::crd::{
@@ -54,6 +57,8 @@ pub struct HorizonRpcObjects {
 
 /// Everything that the builders need to know about one Horizon or RPC node.
 struct ConsumerInput<'a> {
+    /// A digest of the user's latest restart request.
+    restart: Option<String>,
     name: String,
     namespace: String,
     /// The owner reference to the StellarNode.
@@ -189,6 +194,7 @@ impl<'a> Kind<'a> {
 impl<'a> ConsumerInput<'a> {
     fn new(Node { base: node, added }: Node<'a>) -> Result<Self, BuildError> {
         Ok(Self {
+            restart: requested_restart(node),
             name: node.name_any(),
             namespace: node.namespace().ok_or(BuildError::NoMetadata("namespace"))?,
             owner: json!(node.controller_owner_ref(&()).ok_or(BuildError::NoMetadata("uid"))?),

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::{ConsumerInput, DATA_DIR, env, script_probe};
-use crate::controller::resources::BuildError;
+use crate::controller::resources::{BuildError, LOCAL_CURL};
 use crate::crd::SorobanConfig;
 use crate::labels;
 
@@ -45,8 +45,8 @@ pub(super) fn environment(consumer: &ConsumerInput<'_>, config: &SorobanConfig) 
 pub(super) fn readiness() -> Value {
     let request = r#"{"jsonrpc":"2.0","id":1,"method":"getHealth"}"#;
     script_probe(&format!(
-        "curl -sf -m 2 -H 'Content-Type: application/json' -d '{request}' http://127.0.0.1:{} | grep -q '\"healthy\"' && \
-         curl -sf -m 2 http://127.0.0.1:{}/info | grep -q 'Synced!'",
+        "{LOCAL_CURL} -sf -m 2 -H 'Content-Type: application/json' -d '{request}' http://127.0.0.1:{} \
+         | grep -q '\"healthy\"' && {LOCAL_CURL} -sf -m 2 http://127.0.0.1:{}/info | grep -q 'Synced!'",
         labels::API_PORT,
         labels::HTTP_PORT
     ))

@@ -1,5 +1,6 @@
 //! The objects that the StellarNode controller builds: StatefulSets, Deployments, volumes, pods.
 
+mod admission_policies;
 mod adoption;
 mod consumers;
 mod fixtures;

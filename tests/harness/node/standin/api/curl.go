@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	neturl "net/url"
 	"os"
 	"strings"
 	"time"
@@ -23,7 +24,12 @@ const (
 // curl makes one request, a POST with -d and a GET without. It refuses an option that it does not know, so that a probe
 // cannot pass by one that is ignored.
 func curl(args []string, out io.Writer) int {
-	var client http.Client
+	// Like curl, and unlike Go, the stand-in sends even a request for loopback to the proxy.
+	transport := &http.Transport{}
+	if proxy, err := neturl.Parse(os.Getenv("http_proxy")); err == nil && proxy.Host != "" {
+		transport.Proxy = http.ProxyURL(proxy)
+	}
+	client := http.Client{Transport: transport}
 	var url, data, file string
 	method, header, fails, printsStatus := http.MethodGet, http.Header{}, false, false
 	for i := 0; i < len(args); i++ {
@@ -37,6 +43,9 @@ func curl(args []string, out io.Writer) int {
 			if client.Timeout, err = time.ParseDuration(args[i] + "s"); err != nil {
 				return curlUsage
 			}
+		case arg == "--noproxy" && hasValue && args[i+1] == "*":
+			i++
+			transport.Proxy = nil
 		case arg == "-o" && hasValue:
 			i++
 			file = args[i]

@@ -31,8 +31,8 @@ const (
 var errRedirects = errors.New("maximum redirects followed")
 
 // curl calls one URL over plain HTTP, with the options of archives' commands: -s -S -f -L -o FILE -T FILE --max-time
-// --max-redirs --connect-timeout --speed-time --speed-limit. The files of a stand-in are tiny, so a download that takes
-// longer than --speed-time counts as one without progress.
+// --max-redirs --connect-timeout --speed-time --speed-limit --noproxy. The files of a stand-in are tiny, so a download that
+// takes longer than --speed-time counts as one without progress.
 func curl(args []string) int {
 	var file, upload, url string
 	var quiet, fails, follows bool
@@ -54,7 +54,7 @@ func curl(args []string) int {
 		switch {
 		case arg == "--max-time" || arg == "-m" || arg == "--speed-time":
 			whole = number(value())
-		case arg == "--speed-limit":
+		case arg == "--speed-limit" || arg == "--noproxy":
 			value()
 		case arg == "--max-redirs":
 			redirects, _ = strconv.Atoi(value())
