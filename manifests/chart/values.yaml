@@ -86,6 +86,8 @@ resources:
   limits:
     memory: 256Mi
 
+# -- Labels to add to all of the chart's objects and pods, but to no selector
+commonLabels: {}
 # -- Labels to add to the pods
 podLabels: {}
 # -- Annotations to add to the pods

@@ -23,3 +23,16 @@ spec:
       - { key: stellar.org/joined, operator: Exists }
   podMetricsEndpoints:
     - port: stellar-health
+---
+# Horizon's own metrics, on port 6061.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: stellar-horizon
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: stellar-node
+      app.kubernetes.io/component: horizon
+  podMetricsEndpoints:
+    - port: admin

@@ -293,6 +293,19 @@ groups:
           summary: "StellarNodes in {{ $labels.namespace }} of type {{ $labels.node_type }} whose pods are not all Ready: {{ $value }}."
           description: The API may be unavailable, or served by fewer pods than the spec asks for.
           runbook_url: docs/operations.md#stellarapinotready
+      - alert: StellarHorizonFallsBehind
+        # In a halt or a catch-up, stellar-core is not in sync. Before its first ledger, Horizon reports a huge age.
+        expr: >-
+          max by (namespace, pod) (horizon_history_latest_ledger_closed_ago_seconds > 120
+          and on (namespace, pod) horizon_stellar_core_synced == 1
+          and on (namespace, pod) horizon_history_latest_ledger > 0)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} serves an old ledger, although its stellar-core reports being in sync."
+          description: Clients get outdated balances. Check whether Horizon can write to its database, and otherwise restart Horizon.
+          runbook_url: docs/operations.md#stellarhorizonfallsbehind
       - alert: StellarGroupNotConnected
         expr: max by (namespace, configmap) (stellar_operator_group_connected) == 0
         for: 15m

@@ -759,3 +759,29 @@ tests:
               summary: "StellarNodes in c of type Horizon that are too old for their network (ReleaseTooOld): 1."
               description: These nodes cannot follow the ledger. Raise spec.version to a release that supports the network's protocol, which the ProtocolSupported condition names.
               runbook_url: docs/operations.md#stellarreleasetooold
+
+  - name: only a Horizon whose core claims to be in sync at an old ledger falls behind
+    interval: 1m
+    input_series:
+      - { series: 'horizon_history_latest_ledger_closed_ago_seconds{namespace="a", pod="stuck"}', values: 3+60x10 }
+      - { series: 'horizon_stellar_core_synced{namespace="a", pod="stuck"}', values: 1x10 }
+      - { series: 'horizon_history_latest_ledger{namespace="a", pod="stuck"}', values: 70x10 }
+      - { series: 'horizon_history_latest_ledger_closed_ago_seconds{namespace="a", pod="healthy"}', values: 3x10 }
+      - { series: 'horizon_stellar_core_synced{namespace="a", pod="healthy"}', values: 1x10 }
+      - { series: 'horizon_history_latest_ledger{namespace="a", pod="healthy"}', values: 70x10 }
+      - { series: 'horizon_history_latest_ledger_closed_ago_seconds{namespace="a", pod="halted"}', values: 3+60x10 }
+      - { series: 'horizon_stellar_core_synced{namespace="a", pod="halted"}', values: 0x10 }
+      - { series: 'horizon_history_latest_ledger{namespace="a", pod="halted"}', values: 70x10 }
+      - { series: 'horizon_history_latest_ledger_closed_ago_seconds{namespace="a", pod="empty"}', values: 9000x10 }
+      - { series: 'horizon_stellar_core_synced{namespace="a", pod="empty"}', values: 1x10 }
+      - { series: 'horizon_history_latest_ledger{namespace="a", pod="empty"}', values: 0x10 }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: StellarHorizonFallsBehind, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: StellarHorizonFallsBehind
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a, pod: stuck }
+            exp_annotations:
+              summary: a/stuck serves an old ledger, although its stellar-core reports being in sync.
+              description: Clients get outdated balances. Check whether Horizon can write to its database, and otherwise restart Horizon.
+              runbook_url: docs/operations.md#stellarhorizonfallsbehind

@@ -84,11 +84,19 @@ groups:
             {{- range printf "topk(5, count by (file) (stellar_health_backup_damaged{namespace=%q}))" $labels.namespace | query }}
             Missing or damaged: {{ .Labels.file }}{{ end }}
           runbook_url: docs/operations.md#stellarbackupstale
+      - alert: StellarPvcDeleted
+        # No delay: the data is lost as soon as the pod stops.
+        expr: max by (namespace) (max_over_time(stellar_operator_nodes{reason="PvcDeleted"}[2m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A PVC of a node in {{ $labels.namespace }} is being deleted."
+          description: The data is lost when the pod stops. Set the PersistentVolume's reclaim policy to Retain now.
+          runbook_url: docs/operations.md#stellarpvcdeleted
       - alert: StellarStorageUnhealthy
         # This also covers local paths and emptyDirs, which have no kubelet metrics. The 2m range spans container restarts.
         expr: >-
-          max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason!~".*Low"}[2m])) > 0
-          or max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="Connected", reason="PvcDeleted"}[2m])) > 0
+          max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason!~".*Low|PvcDeleted"}[2m])) > 0
           or (max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason=~".*Low"}[2m])) > 0
           unless on (namespace) ALERTS{alertname=~"StellarVolumeFills|StellarVolumeRunsOutOfInodes"})
         for: 5m
@@ -281,6 +289,19 @@ groups:
           summary: "StellarNodes in {{ $labels.namespace }} of type {{ $labels.node_type }} whose pods are not all Ready: {{ $value }}."
           description: The API may be unavailable, or served by fewer pods than the spec asks for.
           runbook_url: docs/operations.md#stellarapinotready
+      - alert: StellarHorizonFallsBehind
+        # In a halt or a catch-up, stellar-core is not in sync. Before its first ledger, Horizon reports a huge age.
+        expr: >-
+          max by (namespace, pod) (horizon_history_latest_ledger_closed_ago_seconds > 120
+          and on (namespace, pod) horizon_stellar_core_synced == 1
+          and on (namespace, pod) horizon_history_latest_ledger > 0)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} serves an old ledger, although its stellar-core reports being in sync."
+          description: Clients get outdated balances. Check whether Horizon can write to its database, and otherwise restart Horizon.
+          runbook_url: docs/operations.md#stellarhorizonfallsbehind
       - alert: StellarGroupNotConnected
         expr: max by (namespace, configmap) (stellar_operator_group_connected) == 0
         for: 15m

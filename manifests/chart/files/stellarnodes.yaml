@@ -387,8 +387,9 @@ spec:
                 additionalProperties:
                   type: string
                 description: >-
-                  Labels to add to the pods. The operator's own labels (app.kubernetes.io/name,
-                  instance, component and managed-by) are not allowed.
+                  Labels to add to the pods, and to their StatefulSet or Deployment. The
+                  operator's own labels (app.kubernetes.io/name, instance, component and managed-by) are
+                  not allowed.
                 nullable: true
                 type: object
               priorityClassName:
@@ -2063,7 +2064,7 @@ spec:
                     nullable: true
                     type: string
                   pendingRestart:
-                    description: "Why a restart is pending: PeersChanged, NotLinked or SpecChanged."
+                    description: "Why a restart is pending: PeersChanged, NotLinked or SpecChanged. A hung or lagging validator shows as NotLinked, a follower as PeersChanged, and a requested restart or another program's edit as SpecChanged."
                     nullable: true
                     type: string
                   publicKey:

@@ -1,4 +1,14 @@
+{{/* commonLabels without the labels that the chart itself sets or selects by. */}}
+{{- define "stellar-operator.commonLabels" -}}
+{{- $own := list "name" "instance" "version" "managed-by" "component" }}
+{{- $labels := omit (.Values.commonLabels | default dict) "helm.sh/chart" }}
+{{- range $own }}{{ $labels = omit $labels (printf "app.kubernetes.io/%s" .) }}{{ end }}
+{{- with $labels }}{{ toYaml . }}{{ end }}
+{{- end }}
+
 {{- define "stellar-operator.labels" -}}
+{{- with include "stellar-operator.commonLabels" . }}{{ . }}
+{{ end -}}
 app.kubernetes.io/name: stellar-operator
 app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
@@ -70,4 +80,8 @@ matchExpressions:
     operator: In
     values: {{ (include "stellar-operator.namespaces" . | fromJson).names | toJson }}
     {{- end }}
+{{- end }}
+
+{{- define "stellar-operator.monitoringLabels" -}}
+{{- mergeOverwrite (include "stellar-operator.labels" . | fromYaml) (.Values.monitoring.labels | default dict) | toYaml }}
 {{- end }}

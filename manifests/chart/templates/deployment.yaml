@@ -27,7 +27,8 @@ spec:
         app.kubernetes.io/name: stellar-operator
         # Outside any service mesh: the API server cannot call a webhook that requires the mesh's mTLS.
         {{- $meshLabels := dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none" }}
-        {{- mergeOverwrite $meshLabels (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+        {{- $commonLabels := include "stellar-operator.commonLabels" . | fromYaml }}
+        {{- mergeOverwrite $meshLabels $commonLabels (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations:
         {{- $meshAnnotations := dict "linkerd.io/inject" "disabled" }}
         {{- mergeOverwrite $meshAnnotations (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}

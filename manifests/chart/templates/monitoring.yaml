@@ -25,10 +25,7 @@ metadata:
   name: stellar-operator
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- include "stellar-operator.labels" . | nindent 4 }}
-    {{- with .Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "stellar-operator.monitoringLabels" . | nindent 4 }}
 spec:
   selector:
     matchLabels:
@@ -46,10 +43,7 @@ metadata:
   name: stellar-validators
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- include "stellar-operator.labels" . | nindent 4 }}
-    {{- with .Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "stellar-operator.monitoringLabels" . | nindent 4 }}
 spec:
   selector:
     matchLabels:
@@ -65,10 +59,7 @@ metadata:
   name: stellar-joined
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- include "stellar-operator.labels" . | nindent 4 }}
-    {{- with .Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "stellar-operator.monitoringLabels" . | nindent 4 }}
 spec:
   selector:
     matchExpressions:
@@ -76,16 +67,29 @@ spec:
   podMetricsEndpoints:
     - port: stellar-health
 ---
+# Horizon's own metrics.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: stellar-horizon
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "stellar-operator.monitoringLabels" . | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: stellar-node
+      app.kubernetes.io/component: horizon
+  podMetricsEndpoints:
+    - port: admin
+---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: stellar-operator
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- include "stellar-operator.labels" . | nindent 4 }}
-    {{- with .Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "stellar-operator.monitoringLabels" . | nindent 4 }}
 spec:
   {{- .Files.Get "files/rules.yaml" | replace "docs/operations.md#" (printf "%s#" .Values.monitoring.runbooks) | nindent 2 }}
 {{- if .Values.monitoring.dashboard }}

@@ -25,6 +25,9 @@ metadata:
     {{- /* Not the name of the operator's pods: the Service must not send reviews here. */}}
     app.kubernetes.io/name: stellar-operator-check
     app.kubernetes.io/instance: {{ .Release.Name }}
+    {{- with include "stellar-operator.commonLabels" . }}
+    {{- . | nindent 4 }}
+    {{- end }}
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
