@@ -736,6 +736,7 @@ tests:
               summary: A PVC of a node in g is being deleted.
               description: The data is lost when the pod stops. Set the PersistentVolume's reclaim policy to Retain now.
               runbook_url: docs/operations.md#stellarpvcdeleted
+      - { eval_time: 20m, alertname: StellarPvcDeleted, exp_alerts: [] }
       - { eval_time: 4m, alertname: StellarStorageUnhealthy, exp_alerts: [] }
       - { eval_time: 4m, alertname: StellarReleaseTooOld, exp_alerts: [] }
       - eval_time: 6m

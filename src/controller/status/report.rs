@@ -137,8 +137,8 @@ impl Report {
             return false;
         }
         if self.is_pod_outdated_or_unwanted {
-            // The new pod may fix any other fault, but a pod on a lost machine cannot be replaced.
-            return condition.r#type == problems::MACHINE;
+            // The new pod may fix any other fault, but these can keep the pod from being replaced.
+            return [problems::MACHINE, problems::WRITES].contains(&condition.r#type);
         }
         true
     }
@@ -305,6 +305,7 @@ mod tests {
             let while_replaced = match reason {
                 problems::ProblemReason::SidecarUnreachable => continue,
                 problems::ProblemReason::MachineUnreachable => ("Stalled", problems::MACHINE),
+                problems::ProblemReason::WriteRefused => ("Stalled", problems::WRITES),
                 _ => ("Reconciling", "Progressing"),
             };
             for (is_replaced, expected) in [(false, ("Stalled", reason.condition_type())), (true, while_replaced)] {

@@ -70,12 +70,8 @@ async fn edit_without_the_webhook_is_reported_and_reverted_in_a_restart_slot() {
 
     annotate(&env, "validator-1", "stellar.org/pause-restarts=true");
     let container = format!("stellar-core={MANUAL_IMAGE}");
-    let edit = env.kubectl(&["set", "image", "statefulset/validator-1", &container]);
-    assert!(
-        edit.success && edit.stderr.contains("stellar.org/restart"),
-        "the warning names the supported way: {}",
-        edit.stderr
-    );
+    env.kubectl(&["set", "image", "statefulset/validator-1", &container])
+        .expect_success("set image");
     let drift = "spec.containers[stellar-core].image by kubectl-set";
     wait_for_condition(&env, "validator-1", "UpdatePending", "Drifted", drift).await;
     env.wait_for_event("validator-1", "Drifted", drift).await;

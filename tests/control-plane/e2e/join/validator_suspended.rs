@@ -56,6 +56,7 @@ async fn resumed_validator_gets_the_current_operator_image() {
         "patch",
         "statefulset/validator-1",
         "--type=json",
+        "--field-manager=stellar-operator",
         "-p",
         &older.to_string(),
     ])
