@@ -235,7 +235,9 @@ fn failed_termination(status: &ContainerStatus) -> Option<&ContainerStateTermina
     } else {
         return None;
     };
-    (run.exit_code != 0).then_some(run)
+    // stellar-core exits with 0 when a failed probe stops it.
+    let is_core_looping = status.name == labels::CORE_CONTAINER && keeps_restarting(status);
+    (run.exit_code != 0 || is_core_looping).then_some(run)
 }
 
 /// Returns `true` if an unready container has restarted so often that it counts as failing even while it runs.
@@ -384,6 +386,12 @@ mod tests {
                  raise its limits.memory",
             ),
             (
+                "stopped by a probe again and again",
+                restarted("stellar-core", &backing_off, &ended(0, "Completed", ""), 2),
+                "container stellar-core ended with exit code 0 (Completed): run `kubectl logs` with `-c stellar-core \
+                 --previous` to see the cause",
+            ),
+            (
                 "running after two crashes",
                 restarted("stellar-core", &running(), &failed, 2),
                 "container stellar-core ended with exit code 1: the secret seed is wrong",
@@ -416,6 +424,10 @@ mod tests {
             ("wait has not begun", container("await-quorum-set", &initializing)),
             ("single crash", restarted("stellar-core", &running(), &failed, 1)),
             ("lost by the kubelet", restarted("stellar-core", &running(), &lost, 3)),
+            (
+                "stopped once",
+                restarted("stellar-core", &running(), &ended(0, "Completed", ""), 1),
+            ),
             ("sidecar crashed", restarted("health", &running(), &failed, 9)),
             ("initializing", container("stellar-core", &initializing)),
             ("being recreated", restarted("stellar-core", &creating, &failed, 1)),

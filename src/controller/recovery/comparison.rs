@@ -67,6 +67,7 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let Some(plan) = plan else { return };
     match find_plan_blocker(group, &plan, recovery) {
         Some((reason, message)) => show_status(group, reason, &message, recovery),
+        None if plan.awaits_confirmation() && has_resumed(group, &plan) => report_resumed(group, recovery),
         None if plan.awaits_confirmation() => show_plan(group, &plan, recovery),
         None => execute_plan(group, &plan, recovery),
     }
@@ -96,6 +97,27 @@ fn must_stop(participant: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool
 fn was_started_for_plan(participant: &Participant<'_>, plan: &Plan<'_, '_>) -> bool {
     let has_reported_and_not_voted = participant.startup_ledger().is_some();
     has_reported_and_not_voted && has_planned_role(participant, plan)
+}
+
+/// Returns `true` if a validator that was started for the plan has closed newer ledgers, without being Ready yet.
+///
+/// The reports are then outdated, and a plan that is derived from them would call those ledgers lost.
+fn has_resumed(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>) -> bool {
+    group.active().any(|participant| {
+        let is_past_plan = participant
+            .live_report()
+            .is_some_and(|live| live.ledger.number > plan.newest.number);
+        is_past_plan && was_started_for_plan(participant, plan)
+    })
+}
+
+fn report_resumed(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
+    if conditions::is_halted(group, recovery) {
+        conditions::report_halt(group, recovery);
+    } else {
+        let message = "the recovery is under way: ledgers have closed again, but no validator is Ready yet";
+        group.set_conditions(recovery, |_| LedgerCondition::new(LedgerReason::Recovering, message));
+    }
 }
 
 /// Returns `true` if the way in which the validator's pod was started is consistent with `plan`.

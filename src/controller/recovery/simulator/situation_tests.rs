@@ -22,7 +22,7 @@ use super::user::Remedy::{
     self, BringBack, EditSets, GiveUpAHistory, MoveArchives, ReadArchivesAgain, Repair, SuspendFollowers,
 };
 use super::world::Sets::{Generated, Written};
-use super::world::World;
+use super::world::{Instance, Operator, World};
 use crate::controller::model::ledger_condition::LedgerReason;
 use crate::controller::model::options::RestartMode;
 use crate::crd::{RecoveryPhase, RecoveryPlan, RecoveryStatus};
@@ -909,6 +909,34 @@ fn confirmed_plan_approves_its_restarts_but_no_pending_change() {
 
     // `assert_recovers` requires each follower to have restarted with its own quorum set.
     assert_eq!(world.template_versions(), [0; 4]);
+}
+
+#[test]
+fn ledgers_that_resumed_validators_close_before_they_are_ready_are_not_called_lost() {
+    let mut world = Running(4, Generated)
+        .world()
+        .after(&[Suspend(All)])
+        .after(&[Wipe(First)]);
+    let stopped_at = world.oracle.number(world.instances[1].tip());
+    world.disturb(Resume(All));
+    while world.instances[1].pod().is_none_or(|pod| pod.start.permit.is_none()) {
+        world.tick();
+    }
+
+    // The operator sees the next ledgers before it sees a Ready pod, so the empty validator is still waiting.
+    let operator = std::mem::replace(&mut world.faults.operator, Operator::Down);
+    while world.oracle.number(world.instances[1].tip()) < stopped_at + 2 {
+        world.tick();
+    }
+    for pod in world.instances.iter_mut().filter_map(Instance::pod_mut) {
+        pod.voting_since = None;
+    }
+    world.faults.operator = operator;
+    world.poll_pods();
+
+    let conditions = world.plan().recovery.conditions;
+    let reasons: Vec<LedgerReason> = conditions.values().map(|condition| condition.reason).collect();
+    assert_eq!(reasons, [LedgerReason::Recovering; 4], "{conditions:?}");
 }
 
 #[test]

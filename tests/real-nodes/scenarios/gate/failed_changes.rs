@@ -44,6 +44,9 @@ async fn recovery_spreads_no_crashing_change() {
 
     let (_, status) = network.run("peers");
     assert_eq!(templates_with(&network, COMMAND), ["validator-1"], "{status}");
+    network
+        .wait_for_condition("validator-3", "Ledger", "validator-1 got a changed pod template")
+        .await;
 
     patch_all(&nodes, &json!({ "probes": null }));
     wait_for_rollout(&nodes, 4, &BTreeMap::new()).await;
