@@ -16,7 +16,7 @@ pub const DEADLINE: Duration = Duration::from_secs(10);
 pub enum ApiError {
     #[error("the API server did not answer within {} s", DEADLINE.as_secs())]
     Deadline,
-    #[error("the API server refused: {} ({})", .0.message, .0.code)]
+    #[error("the API server refused: {} ({}){}", .0.message, .0.code, login_hint(.0.code))]
     Refused(Box<kube::core::Status>),
     /// A list request shared between several tasks failed. The task that sent it logs the cause.
     #[error("a Kubernetes LIST request shared by several StellarNodes failed; see the operator's log for the cause")]
@@ -24,6 +24,13 @@ pub enum ApiError {
     /// The API server is unreachable, or its response cannot be parsed.
     #[error("the call to the API server failed")]
     Unreachable(#[source] kube::Error),
+}
+
+fn login_hint(code: u16) -> &'static str {
+    match code {
+        401 => ": the credentials have expired or are invalid, so log in again",
+        _ => "",
+    }
 }
 
 impl From<kube::Error> for ApiError {
