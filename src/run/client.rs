@@ -9,22 +9,29 @@
 
 use std::error::Error;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{Request, Response};
+use axum::http::{Request, Response, Uri};
 use futures::{FutureExt as _, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::Config;
+use kube::client::RustlsTlsError::InvalidServerName;
 use kube::client::retry::RetryPolicy;
 use kube::client::{ClientBuilder, ConfigExt as _};
+use kube::config::AuthInfo;
+use rustls::pki_types::ServerName;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tower::filter::AsyncFilterLayer;
 use tower::retry::RetryLayer;
 use tower::timeout::Timeout;
 use tower::util::BoxCloneSyncService;
@@ -32,6 +39,7 @@ use tower::{ServiceBuilder, ServiceExt as _};
 use tower_layer::Layer;
 use tower_service::Service;
 
+use super::credentials::{self, Credentials};
 use super::pages::Pages;
 use super::proxy;
 
@@ -54,6 +62,13 @@ const MAX_READ_BUFFER_BYTES: usize = 64 << 10;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
+#[derive(Debug, thiserror::Error)]
+#[error("no connection to {server}")]
+struct ConnectError {
+    server: Uri,
+    source: BoxError,
+}
+
 /// A service that sends requests to the API server.
 pub(super) trait ApiService:
     Service<Request<kube::client::Body>, Response = Response<Body>, Error = BoxError, Future: Send + 'static>
@@ -70,7 +85,21 @@ impl<S> ApiService for S where
 }
 
 /// Creates a client builder without contacting the API server. The operator adds [`Watches`] as a layer.
-pub(super) fn client(config: Config) -> kube::Result<ClientBuilder<impl ApiService + use<>>> {
+pub(super) async fn client(mut config: Config) -> kube::Result<ClientBuilder<impl ApiService + use<>>> {
+    // kube must not see the credentials that are loaded here, or it would run the login plugin again.
+    let user = std::mem::take(&mut config.auth_info);
+    let credentials = Credentials::load(&user).await;
+    let Credentials { certificate, token } = credentials.map_err(|error| kube::Error::Service(error.into()))?;
+    let tls = TlsSettings::new(&config, certificate)?;
+    config.auth_info = AuthInfo {
+        token: None,
+        token_file: None,
+        exec: None,
+        ..user
+    };
+    let other_login = config.auth_layer();
+    let other_login = other_login.map_err(|error| kube::Error::Service(credentials::redact(error.into())))?;
+
     let mut connector = HttpConnector::new();
     connector.enforce_http(false);
     connector.set_connect_timeout(config.connect_timeout);
@@ -78,9 +107,11 @@ pub(super) fn client(config: Config) -> kube::Result<ClientBuilder<impl ApiServi
     connector.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
     connector.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
 
-    let connector = config.rustls_https_connector_with_connector(proxy::connector(&config, connector)?)?;
+    let connector = tls.wrap(proxy::connector(&config, &tls, connector)?);
     // A proxy or a server can accept a connection and never finish the handshake.
     let connector = Timeout::new(connector, config.connect_timeout.unwrap_or(RESPONSE_TIMEOUT));
+    let server = proxy::endpoint(&config.cluster_url);
+    let connector = connector.map_err(|source| ConnectError { server, source });
 
     // Without a timer, the pool never closes idle connections.
     let pool = legacy::Client::builder(TokioExecutor::new())
@@ -90,9 +121,11 @@ pub(super) fn client(config: Config) -> kube::Result<ClientBuilder<impl ApiServi
         .build(BoxCloneSyncService::new(connector));
     let service = ServiceBuilder::new()
         .map_response(|response: Response<Incoming>| response.map(Body::new))
+        .map_err(credentials::redact)
         .layer(config.base_uri_layer())
         .layer(RetryLayer::new(RetryPolicy::server_retry()))
-        .option_layer(config.auth_layer()?)
+        .option_layer(token.map(|token| AsyncFilterLayer::new(move |request| token.clone().authorize(request))))
+        .option_layer(other_login)
         .layer(config.extra_headers_layer()?)
         .map_err(BoxError::from)
         .service(pool);
@@ -103,6 +136,35 @@ pub(super) fn client(config: Config) -> kube::Result<ClientBuilder<impl ApiServi
         pages.call(request, move |request| service.clone().oneshot(request).boxed())
     });
     Ok(ClientBuilder::new(service, config.default_namespace))
+}
+
+/// The TLS settings for the API server, and for an `https` proxy.
+pub(super) struct TlsSettings {
+    config: rustls::ClientConfig,
+    server_name: Option<ServerName<'static>>,
+}
+
+impl TlsSettings {
+    fn new(cluster: &Config, certificate: Option<CertifiedKey>) -> kube::Result<Self> {
+        let mut config = cluster.rustls_client_config()?;
+        if let Some(certificate) = certificate {
+            config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certificate));
+        }
+
+        let server_name = cluster.tls_server_name.clone().map(ServerName::try_from).transpose();
+        let server_name = server_name.map_err(|error| kube::Error::RustlsTls(InvalidServerName(error)))?;
+        Ok(Self { config, server_name })
+    }
+
+    pub(super) fn wrap<C>(&self, connector: C) -> HttpsConnector<C> {
+        let mut builder = HttpsConnectorBuilder::new()
+            .with_tls_config(self.config.clone())
+            .https_or_http();
+        if let Some(name) = &self.server_name {
+            builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name.clone()));
+        }
+        builder.enable_http1().wrap_connector(connector)
+    }
 }
 
 /// A handle for reconnecting all of a client's watches. It takes effect when added to the client as a layer.
@@ -220,7 +282,7 @@ mod tests {
             .header("upgrade", "websocket")
             .body(Vec::new().into())
             .unwrap();
-        let response = client(config).unwrap().build().send(request).await.unwrap();
+        let response = client(config).await.unwrap().build().send(request).await.unwrap();
 
         let mut upgraded = TokioIo::new(hyper::upgrade::on(response).await.unwrap());
         assert_eq!(upgraded.read_u8().await.unwrap(), b'!');

@@ -6,6 +6,8 @@
 mod cache_startup;
 mod client;
 pub mod connection;
+mod credentials;
+mod kubeconfig;
 pub mod leader;
 mod lease_watch;
 mod pages;
@@ -128,6 +130,7 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
     // The election uses this handle to reconnect the client's watches if they hang.
     let watches = Watches::default();
     let client = client::client(kube_config)
+        .await
         .map_err(OperatorError::Client)?
         .with_layer(&watches)
         .with_layer(&CountCalls(Arc::clone(&metrics)))

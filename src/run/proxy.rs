@@ -9,10 +9,11 @@ use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
 use kube::Config;
-use kube::client::ConfigExt as _;
 use tokio::net::TcpStream;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceExt as _};
+
+use super::client::TlsSettings;
 
 /// The transport to the API server. TLS at this level is for an `https` proxy; the API server's TLS runs on top of it.
 type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
@@ -81,7 +82,7 @@ fn bypasses_proxy(server: &Uri, no_proxy: &str) -> bool {
 }
 
 /// Wraps `tcp` so that it connects through the configured proxy, if there is one.
-pub(super) fn connector(config: &Config, tcp: HttpConnector) -> kube::Result<Connector> {
+pub(super) fn connector(config: &Config, tls: &TlsSettings, tcp: HttpConnector) -> kube::Result<Connector> {
     let direct = boxed(tcp.clone().map_response(Stream::Http));
     let Some(url) = &config.proxy_url else {
         return Ok(direct);
@@ -94,7 +95,7 @@ pub(super) fn connector(config: &Config, tcp: HttpConnector) -> kube::Result<Con
         .ok_or_else(|| unsupported_proxy(url))?;
     let proxied = match proxy.uri().scheme_str() {
         Some("http") => tunnel(&proxy, direct),
-        Some("https") => tunnel(&proxy, boxed(config.rustls_https_connector_with_connector(tcp)?)),
+        Some("https") => tunnel(&proxy, boxed(tls.wrap(tcp))),
         Some("socks5" | "socks5h") => socks(&proxy, tcp),
         _ => return Err(unsupported_proxy(url)),
     };
@@ -137,7 +138,7 @@ where
 }
 
 /// Returns `scheme://host:port`, without credentials. The connectors do not know the default port of every scheme.
-fn endpoint(url: &Uri) -> Uri {
+pub(super) fn endpoint(url: &Uri) -> Uri {
     let scheme = url.scheme_str().unwrap_or("http");
     let host = url.host().unwrap_or_default();
     format!("{scheme}://{host}:{}", port_or_default(url))

@@ -23,6 +23,7 @@ use crate::controller::{Scope, ScopePart};
 use crate::crd::StellarNode;
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
+use crate::run::connection::ConnectionError;
 
 pub(super) const FORBIDDEN: u16 = 403;
 const NOT_FOUND: u16 = 404;
@@ -118,7 +119,9 @@ fn describe_scope(scope: &Scope) -> String {
 }
 
 /// Returns the operator's namespace as recorded on the peer lists. If the lists disagree, the most frequent wins.
-pub(crate) async fn operator_namespace(client: &Client, scope: &Scope) -> Option<String> {
+///
+/// This is a command's first request. It fails if the cluster cannot be used at all, which the watches would only retry.
+pub(crate) async fn operator_namespace(client: &Client, scope: &Scope) -> Result<Option<String>, ConnectionError> {
     let params = ListParams::default()
         .labels(labels::LISTS_AND_SLOTS)
         .limit(MAX_PEER_LISTS);
@@ -126,8 +129,12 @@ pub(crate) async fn operator_namespace(client: &Client, scope: &Scope) -> Option
     let mut namespaces = Vec::new();
     for part in scope.parts() {
         let api: Api<ConfigMap> = api_of(&part, client);
-        // A missing permission is reported later, by `check_permissions`.
-        let peer_lists = deadline(api.list_metadata(&params)).await.ok()?;
+        let peer_lists = match deadline(api.list_metadata(&params)).await {
+            Ok(peer_lists) => peer_lists,
+            // A missing permission is reported later, by `check_permissions`.
+            Err(error) if error.code() == Some(FORBIDDEN) => return Ok(None),
+            Err(error) => return Err(ConnectionError::other(error)),
+        };
         for peer_list in peer_lists {
             if let Some(annotation) = peer_list.annotations().get(labels::SETTINGS)
                 && let Some(settings) = PublishedSettings::parse(annotation)
@@ -137,7 +144,7 @@ pub(crate) async fn operator_namespace(client: &Client, scope: &Scope) -> Option
         }
     }
 
-    most_frequent(namespaces.iter().map(String::as_str)).map(str::to_owned)
+    Ok(most_frequent(namespaces.iter().map(String::as_str)).map(str::to_owned))
 }
 
 fn limit_to_one() -> ListParams {

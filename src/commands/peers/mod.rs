@@ -203,7 +203,7 @@ impl PeersArgs {
 
     async fn show_rows(
         &self,
-        view: &ClusterView<'_>,
+        view: &ClusterView,
         plans: &[(OperatorState, Plan)],
         out: &mut dyn Write,
     ) -> Result<ExitCode, PeersCommandError> {
@@ -287,7 +287,7 @@ impl PeersArgs {
     /// Prints changed rows until the output is closed.
     async fn watch_rows(
         &self,
-        view: &ClusterView<'_>,
+        view: &ClusterView,
         mut previous: Vec<Row>,
         mut label_matches: Option<LabelMatches>,
         mut table: Table,

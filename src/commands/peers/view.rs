@@ -1,4 +1,4 @@
-//! Reproduces the operator's view of the cluster on the user's machine, for `peers` and `wait`.
+//! Reproduces the operator's view of the cluster on the user's machine, for `peers`, `status` and `wait`.
 //!
 //! [`ViewArgs::open`] fills the operator's caches using the caller's permissions. [`ClusterView::plans`] then runs the
 //! planning code once for each operator, because different namespaces can be managed with different settings.
@@ -25,7 +25,7 @@ use crate::util::clock;
 pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The flags that select what to read and which operator settings to assume.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct ViewArgs {
     /// Show the validators of all namespaces
     #[arg(short = 'A', long)]
@@ -41,7 +41,7 @@ pub(crate) struct ViewArgs {
 }
 
 /// A read-only copy of the cluster's state that is kept up to date by watches.
-pub(crate) struct ClusterView<'a> {
+pub(crate) struct ClusterView {
     pub(crate) client: Client,
     pub(crate) scope: Scope,
     pub(crate) caches: Caches,
@@ -50,31 +50,29 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) can_list_slots: bool,
     /// Whether `slots_namespace` comes from `--operator-namespace`, in which case it applies to every operator.
     is_slots_namespace_explicit: bool,
-    overrides: &'a OptionOverrides,
+    overrides: OptionOverrides,
     /// Prevents repeated plans from repeating the warning about unreadable PVCs.
     pvc_warning: Once,
 }
 
 impl ViewArgs {
-    /// Selects the connection's namespace, with the published settings of its operator.
-    pub(crate) fn from_connection(connection: Connection) -> Self {
-        Self {
-            all_namespaces: false,
-            operator_namespace: None,
-            connection,
-            options: OptionOverrides::default(),
-        }
-    }
-
     /// Starts the watches and waits until the caches are filled.
     ///
     /// Optional kinds that the user may not read are skipped, with a warning if `should_warn` returns `true`.
     pub(crate) async fn open(
         &self,
         should_warn: impl Fn(OptionalKind) -> bool,
-    ) -> Result<ClusterView<'_>, PeersCommandError> {
+    ) -> Result<ClusterView, PeersCommandError> {
         let (client, namespace) = self.connection.open().await?;
+        self.open_with(client, namespace, should_warn).await
+    }
 
+    async fn open_with(
+        &self,
+        client: Client,
+        namespace: String,
+        should_warn: impl Fn(OptionalKind) -> bool,
+    ) -> Result<ClusterView, PeersCommandError> {
         timeout(SYNC_TIMEOUT, self.sync(client, namespace, should_warn))
             .await
             .unwrap_or(Err(PeersCommandError::Incomplete))
@@ -85,19 +83,16 @@ impl ViewArgs {
         client: Client,
         namespace: String,
         should_warn: impl Fn(OptionalKind) -> bool,
-    ) -> Result<ClusterView<'_>, PeersCommandError> {
+    ) -> Result<ClusterView, PeersCommandError> {
         // The operator's namespace comes from the flag, then from the peer lists, and is guessed as a last resort.
         let (scope, default_operator_namespace) = if self.all_namespaces {
             (Scope::All, "stellar".to_owned())
         } else {
             (Scope::Namespaces([namespace.clone()].into()), namespace)
         };
-        let slots_namespace = match &self.operator_namespace {
-            Some(namespace) => namespace.clone(),
-            None => access::operator_namespace(&client, &scope)
-                .await
-                .unwrap_or(default_operator_namespace),
-        };
+        let recorded_namespace = access::operator_namespace(&client, &scope).await?;
+        let slots_namespace = self.operator_namespace.clone().or(recorded_namespace);
+        let slots_namespace = slots_namespace.unwrap_or(default_operator_namespace);
 
         let skipped_kinds = access::check_permissions(&client, &scope, &slots_namespace).await?;
         for &kind in &skipped_kinds {
@@ -121,13 +116,19 @@ impl ViewArgs {
             slots_namespace,
             can_list_slots: !skipped_kinds.contains(&OptionalKind::Slots),
             is_slots_namespace_explicit: self.operator_namespace.is_some(),
-            overrides: &self.options,
+            overrides: self.options.clone(),
             pvc_warning: Once::new(),
         })
     }
 }
 
-impl ClusterView<'_> {
+impl ClusterView {
+    /// Watches one namespace, with the published settings of its operator and without warnings about permissions.
+    pub(crate) async fn open(client: &Client, namespace: &str) -> Result<Self, PeersCommandError> {
+        let args = ViewArgs::default();
+        Box::pin(args.open_with(client.clone(), namespace.to_owned(), |_| false)).await
+    }
+
     /// Returns the current state of each operator, with the plan that it would make.
     pub(crate) async fn plans(&self) -> Vec<(OperatorState, Plan)> {
         let mut plans = Vec::new();
@@ -198,6 +199,6 @@ impl ClusterView<'_> {
             Some(self.slots_namespace.as_str())
         };
 
-        settings::split_by_operator(&observed, self.overrides, slots_namespace)
+        settings::split_by_operator(&observed, &self.overrides, slots_namespace)
     }
 }

@@ -23,12 +23,14 @@ use tokio::time::{Instant, sleep};
 
 use super::network::{NetworkSelector, SelectionError};
 use super::peers::PeersCommandError;
+use super::peers::view::ClusterView;
 use crate::crd::CompleteNode;
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::durations::duration;
+use crate::util::error_chain::on_one_line;
 use report::Report;
 use stages::Namespace;
 
@@ -85,14 +87,8 @@ impl WaitArgs {
         // Finding no StellarNode is not an error yet, because the network may consist of user-managed nodes.
         let network_or_error = self.network.select(&components, &namespace, "StellarNode");
         if !user_managed_lists.is_empty() {
-            Box::pin(user_managed::wait(
-                &self.connection,
-                &user_managed_lists,
-                self.timeout,
-                started_at,
-                out,
-            ))
-            .await?;
+            let view = ClusterView::open(&client, &namespace).await?;
+            Box::pin(user_managed::wait(&view, &user_managed_lists, self.timeout, started_at, out)).await?;
 
             let group_has_no_stellar_nodes = self.network.group.is_some() && network_or_error.is_err();
             let namespace_has_no_stellar_nodes = objects.nodes.is_empty() && objects.unreadable.is_empty();
@@ -128,7 +124,9 @@ impl WaitArgs {
         loop {
             sleep(POLL_INTERVAL).await;
             match read_namespace(client, namespace).await {
-                Err(WaitError::Api(error)) if started_at.elapsed() < self.timeout => tracing::warn!("{error}"),
+                Err(WaitError::Api(error)) if started_at.elapsed() < self.timeout => {
+ tracing::warn!("{}", on_one_line(&error));
+}
                 result => return result,
             }
         }

@@ -11,13 +11,12 @@ use tokio::time::{Instant, sleep};
 
 use super::{POLL_INTERVAL, WaitError};
 use crate::commands::peers::settings::OperatorState;
-use crate::commands::peers::view::ViewArgs;
+use crate::commands::peers::view::ClusterView;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::UpdatePending;
 use crate::controller::model::severity::Severity;
 use crate::controller::model::snapshot::Workload;
 use crate::controller::user_managed::condition::NOT_IN_SYNC;
-use crate::run::connection::Connection;
 
 /// How long a failure must persist to end the wait. If the user has just rolled back a bad change, the old failure
 /// stays visible until Kubernetes and the operator notice the rollback.
@@ -45,15 +44,12 @@ impl NodeState {
 
 /// Waits for the user-managed nodes of `peer_lists`, and prints each change in their state.
 pub(super) async fn wait(
-    connection: &Connection,
+    view: &ClusterView,
     peer_lists: &BTreeSet<String>,
     timeout: Duration,
     started_at: Instant,
     out: &mut dyn Write,
 ) -> Result<(), WaitError> {
-    let view_args = ViewArgs::from_connection(connection.clone());
-    let should_warn_of_missing_permission = |_kind| false;
-    let view = view_args.open(should_warn_of_missing_permission).await?;
     let mut progress = Progress::default();
 
     loop {

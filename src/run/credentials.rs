@@ -1,0 +1,295 @@
+//! Obtains the user's token or client certificate, as kubectl does.
+//!
+//! kube would run a login plugin several times, print its arguments if it fails, and refuse both a token that ends in a
+//! newline and a certificate of X.509 version 1. Only passwords and `auth-provider` entries are left to kube.
+
+use std::io::{self, IsTerminal as _};
+use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
+
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderValue, Request};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use jiff::{SignedDuration, Timestamp};
+use kube::client::AuthError;
+use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use secrecy::ExposeSecret as _;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::process::Command;
+use tokio::sync::Mutex;
+use tower::BoxError;
+
+use crate::util::clock;
+
+/// How often a token file is read again. The kubelet rotates the token of a service account.
+const RELOAD_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
+
+/// How long before its expiry a token is renewed, so that it does not expire on its way to the API server.
+const RENEWAL_MARGIN: SignedDuration = SignedDuration::from_secs(10);
+
+/// No message quotes a credential, or a plugin's arguments, environment or output.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoginError {
+    #[error("failed to read {0}")]
+    Read(String, #[source] io::Error),
+    #[error("the user's {0} is missing or invalid")]
+    Invalid(&'static str),
+    #[error("the user's client-key does not belong to the client-certificate")]
+    KeyMismatch,
+    #[error("the login plugin {plugin} is not installed{hint}")]
+    PluginMissing { plugin: String, hint: String },
+    #[error("failed to run the login plugin {0}")]
+    PluginStart(String, #[source] io::Error),
+    #[error("the login plugin {0} failed with {outcome}", outcome = describe_exit(*.1))]
+    PluginFailed(String, ExitStatus),
+    #[error("the login plugin {0} printed no ExecCredential with a token or a client certificate")]
+    PluginOutput(String),
+}
+
+fn describe_exit(status: ExitStatus) -> String {
+    match status.code() {
+        Some(code) => format!("exit code {code}"),
+        None => status.to_string(),
+    }
+}
+
+/// Replaces kube's error about the command of an `auth-provider`, which quotes that command's arguments and output.
+pub(super) fn redact(error: BoxError) -> BoxError {
+    let auth_error = match error.downcast_ref() {
+        Some(kube::Error::Auth(auth_error)) => Some(auth_error),
+        _ => error.downcast_ref(),
+    };
+    let Some(AuthError::AuthExecRun { cmd, out }) = auth_error else {
+        return error;
+    };
+
+    let program = cmd.split(' ').next().unwrap_or_default();
+    LoginError::PluginFailed(program.to_owned(), out.status).into()
+}
+
+#[derive(Default)]
+pub(super) struct Credentials {
+    pub(super) certificate: Option<CertifiedKey>,
+    pub(super) token: Option<Token>,
+}
+
+impl Credentials {
+    /// Loads the user's credentials. The login plugin runs only if the user has no others.
+    pub(super) async fn load(user: &AuthInfo) -> Result<Self, LoginError> {
+        let certificate = load_certificate(user)?;
+        let token = load_token(user)?;
+
+        let has_credentials = certificate.is_some() || token.is_some() || user.password.is_some();
+        let Some(plugin) = user.exec.as_ref().filter(|_| !has_credentials) else {
+            return Ok(Self { certificate, token });
+        };
+
+        let output = run_plugin(plugin).await?;
+        let mut credentials = Self::default();
+        if !output.client_certificate_data.is_empty() {
+            let (chain, key) = (output.client_certificate_data, output.client_key_data);
+            credentials.certificate = Some(parse_certificate(chain.as_bytes(), key.as_bytes())?);
+        }
+        if !output.token.is_empty() {
+            let source = Source::Plugin(Box::new(plugin.clone()));
+            let renewal = output.expiration_timestamp.map(|expiry| (expiry, source));
+            credentials.token = Some(Token::new(&output.token, renewal)?);
+        }
+        Ok(credentials)
+    }
+}
+
+fn load_certificate(user: &AuthInfo) -> Result<Option<CertifiedKey>, LoginError> {
+    let chain_data = user.client_certificate_data.as_deref();
+    let Some(chain) = read_pem("client-certificate-data", chain_data, user.client_certificate.as_ref())? else {
+        return Ok(None);
+    };
+
+    let key_data = user.client_key_data.as_ref().map(|data| data.expose_secret());
+    let key = read_pem("client-key-data", key_data, user.client_key.as_ref())?;
+    parse_certificate(&chain, &key.unwrap_or_default()).map(Some)
+}
+
+fn read_pem(field: &'static str, base64: Option<&str>, file: Option<&String>) -> Result<Option<Vec<u8>>, LoginError> {
+    let pem = match (base64, file) {
+        (Some(base64), _) => BASE64_STANDARD.decode(base64).map_err(|_| LoginError::Invalid(field))?,
+        (None, Some(file)) => std::fs::read(file).map_err(|error| LoginError::Read(file.clone(), error))?,
+        (None, None) => return Ok(None),
+    };
+    Ok(Some(pem))
+}
+
+fn parse_certificate(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, LoginError> {
+    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(chain).flatten().collect();
+    let leaf = chain.first().and_then(|der| x509_parser::parse_x509_certificate(der).ok());
+    let (_, leaf) = leaf.ok_or(LoginError::Invalid("client-certificate"))?;
+
+    let key = PrivateKeyDer::from_pem_slice(key)
+        .ok()
+        .and_then(|key| rustls::crypto::ring::sign::any_supported_type(&key).ok())
+        .ok_or(LoginError::Invalid(
+            "client-key (RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519)",
+        ))?;
+
+    // rustls would make the same check, but with a parser that knows only X.509 version 3.
+    if key.public_key().is_some_and(|public| *public != *leaf.public_key().raw) {
+        return Err(LoginError::KeyMismatch);
+    }
+    Ok(CertifiedKey::new(chain, key))
+}
+
+/// Returns the token from `tokenFile`, and falls back to `token`.
+fn load_token(user: &AuthInfo) -> Result<Option<Token>, LoginError> {
+    if let Some(file) = &user.token_file {
+        match std::fs::read_to_string(file) {
+            Ok(token) => {
+                let renewal = (clock::now() + RELOAD_INTERVAL, Source::File(file.clone()));
+                return Token::new(&token, Some(renewal)).map(Some);
+            }
+            Err(error) if user.token.is_none() => return Err(LoginError::Read(file.clone(), error)),
+            Err(_) => {}
+        }
+    }
+
+    let token = user.token.as_ref();
+    token.map(|token| Token::new(token.expose_secret(), None)).transpose()
+}
+
+/// A bearer token that renews itself.
+#[derive(Clone)]
+pub(super) struct Token(Arc<Mutex<TokenState>>);
+
+struct TokenState {
+    header: HeaderValue,
+    /// When the token expires, and where the next token comes from.
+    renewal: Option<(Timestamp, Source)>,
+}
+
+enum Source {
+    File(String),
+    Plugin(Box<ExecConfig>),
+}
+
+impl Token {
+    fn new(token: &str, renewal: Option<(Timestamp, Source)>) -> Result<Self, LoginError> {
+        let header = bearer_header(token)?;
+        Ok(Self(Arc::new(Mutex::new(TokenState { header, renewal }))))
+    }
+
+    pub(super) async fn authorize<B>(self, mut request: Request<B>) -> Result<Request<B>, LoginError> {
+        let header = self.header(clock::now()).await?;
+        request.headers_mut().insert(AUTHORIZATION, header);
+        Ok(request)
+    }
+
+    async fn header(&self, now: Timestamp) -> Result<HeaderValue, LoginError> {
+        let TokenState { header, renewal } = &mut *self.0.lock().await;
+        match renewal {
+            Some((expiry, _)) if now + RENEWAL_MARGIN < *expiry => {}
+            Some((expiry, Source::File(file))) => {
+                *expiry = now + RELOAD_INTERVAL;
+                // The file may have been removed after the start, to limit the token's exposure.
+                if let Ok(token) = std::fs::read_to_string(file) {
+                    *header = bearer_header(&token)?;
+                }
+            }
+            Some((expiry, Source::Plugin(plugin))) => {
+                let output = run_plugin(plugin).await?;
+                *header = bearer_header(&output.token)?;
+                *expiry = output.expiration_timestamp.unwrap_or(Timestamp::MAX);
+            }
+            None => {}
+        }
+        Ok(header.clone())
+    }
+}
+
+fn bearer_header(token: &str) -> Result<HeaderValue, LoginError> {
+    let header = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+    let mut header = header.map_err(|_| LoginError::Invalid("token"))?;
+    header.set_sensitive(true);
+    Ok(header)
+}
+
+#[derive(Deserialize)]
+struct ExecCredential {
+    status: PluginOutput,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PluginOutput {
+    token: String,
+    client_certificate_data: String,
+    client_key_data: String,
+    expiration_timestamp: Option<Timestamp>,
+}
+
+/// Runs a login plugin. Its standard error is the user's, so that it can prompt and explain its failures.
+async fn run_plugin(plugin: &ExecConfig) -> Result<PluginOutput, LoginError> {
+    let name = plugin.command.clone().ok_or(LoginError::Invalid("exec.command"))?;
+    let is_interactive = plugin.interactive_mode != Some(ExecInteractiveMode::Never) && io::stdin().is_terminal();
+
+    let mut spec = json!({ "interactive": is_interactive });
+    if let Some(cluster) = &plugin.cluster {
+        spec["cluster"] = json!(cluster);
+    }
+    let info = json!({ "apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec });
+
+    let mut command = Command::new(&name);
+    command.args(plugin.args.iter().flatten());
+    for variable in plugin.env.iter().flatten() {
+        if let Some(name) = variable.get("name") {
+            command.env(name, variable.get("value").map_or("", String::as_str));
+        }
+    }
+    command.env("KUBERNETES_EXEC_INFO", info.to_string());
+    command.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
+
+    let output = match command.stdout(Stdio::piped()).spawn() {
+        Ok(child) => child.wait_with_output().await,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let words = plugin.install_hint.iter().flat_map(|hint| hint.split_whitespace());
+            let hint = words.collect::<Vec<_>>().join(" ");
+            let hint = if hint.is_empty() { hint } else { format!(": {hint}") };
+            return Err(LoginError::PluginMissing { plugin: name, hint });
+        }
+        Err(error) => Err(error),
+    };
+    let output = output.map_err(|error| LoginError::PluginStart(name.clone(), error))?;
+    if !output.status.success() {
+        return Err(LoginError::PluginFailed(name, output.status));
+    }
+
+    let credential: Option<ExecCredential> = serde_saphyr::from_slice(&output.stdout).ok();
+    credential
+        .map(|credential| credential.status)
+        .filter(|status| !status.token.is_empty() || !status.client_certificate_data.is_empty())
+        .ok_or(LoginError::PluginOutput(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn token_file_is_read_again_after_a_minute_and_may_disappear() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "first\n").unwrap();
+        let user = serde_json::from_value(json!({ "tokenFile": file.path() })).unwrap();
+        let token = load_token(&user).unwrap().unwrap();
+        let start = clock::now();
+
+        std::fs::write(&file, "second\n").unwrap();
+        assert_eq!(token.header(start).await.unwrap(), "Bearer first");
+        assert_eq!(token.header(start + RELOAD_INTERVAL).await.unwrap(), "Bearer second");
+
+        drop(file);
+        let header = token.header(start + RELOAD_INTERVAL * 2).await;
+        assert_eq!(header.unwrap(), "Bearer second");
+    }
+}

@@ -1,0 +1,195 @@
+//! Reads kubeconfig files by kubectl's rules.
+//!
+//! kube's loader refuses files that kubectl accepts, and its errors quote lines that may contain a token. This loader
+//! treats an empty value as absent, parses only the entries of the selected context, and quotes no credential.
+
+use std::path::{Path, PathBuf};
+
+use axum::http::Uri;
+use kube::Config;
+use kube::config::{AuthInfo, Cluster, Context, ExecAuthCluster, KubeconfigError};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use serde_saphyr::DuplicateKeyPolicy;
+
+use super::proxy;
+
+/// The fields whose value is a path, which is relative to the kubeconfig.
+const PATH_FIELDS: [&str; 4] = ["certificate-authority", "client-certificate", "client-key", "tokenFile"];
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    #[error(transparent)]
+    Read(#[from] KubeconfigError),
+    #[error("the kubeconfig {file} is not valid YAML: check line {line}")]
+    Syntax { file: PathBuf, line: u64 },
+    #[error("the kubeconfig has no current-context: use --context, or `kubectl config use-context`")]
+    NoCurrentContext,
+    #[error("the kubeconfig has no {kind} named {name:?}")]
+    NoEntry { kind: &'static str, name: String },
+    #[error("the kubeconfig's {kind} {name:?} has no valid {field}")]
+    Field {
+        kind: &'static str,
+        name: String,
+        field: String,
+    },
+}
+
+/// Returns the files in `KUBECONFIG`, or else `~/.kube/config`. Files that do not exist are skipped.
+pub(super) fn default_files() -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = match std::env::var_os("KUBECONFIG") {
+        Some(list) if !list.is_empty() => std::env::split_paths(&list).collect(),
+        _ => Vec::from_iter(std::env::home_dir().map(|home| home.join(".kube/config"))),
+    };
+    files.retain(|file| file.try_exists().unwrap_or(true));
+    files
+}
+
+/// Loads a context, by default the current context. If several files define an entry, the first file wins.
+pub(super) fn load(files: &[PathBuf], context: Option<&str>) -> Result<Config, LoadError> {
+    let mut documents = Vec::new();
+    for file in files {
+        documents.extend(read_file(file)?);
+    }
+
+    let current_context = documents.iter().find_map(|document| document["current-context"].as_str());
+    let name = context.or(current_context).ok_or(LoadError::NoCurrentContext)?;
+    let context: Context = parse_entry(&documents, "context", name)?;
+    let cluster: Cluster = parse_entry(&documents, "cluster", &context.cluster)?;
+    let mut config = cluster_config(&context.cluster, &cluster)?;
+
+    // Without a scheme or TLS settings, nothing shows that the user meant to send credentials in the clear.
+    let is_http_assumed = config.cluster_url.scheme_str() == Some("http") && !has_scheme(&cluster);
+    if !is_http_assumed && let Some(user) = &context.user {
+        config.auth_info = match parse_entry(&documents, "user", user) {
+            Err(LoadError::NoEntry { .. }) => AuthInfo::default(),
+            result => result?,
+        };
+    }
+    if let Some(plugin) = &mut config.auth_info.exec
+        && plugin.provide_cluster_info
+    {
+        plugin.cluster = Some(ExecAuthCluster::try_from(&cluster)?);
+    }
+
+    if let Some(namespace) = context.namespace {
+        config.default_namespace = namespace;
+    }
+    Ok(config)
+}
+
+fn read_file(file: &Path) -> Result<Vec<Value>, LoadError> {
+    let bytes = std::fs::read(file).map_err(|error| KubeconfigError::ReadConfig(error, file.to_owned()))?;
+    // A byte order mark selects UTF-16, which PowerShell writes.
+    let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+
+    let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
+    let mut documents: Vec<Value> =
+        serde_saphyr::from_multiple_with_options(&text, options).map_err(|error| LoadError::Syntax {
+            file: file.to_owned(),
+            line: error.location().map_or(1, |location| location.line()),
+        })?;
+
+    let directory = file.parent().unwrap_or(file);
+    for document in &mut documents {
+        normalise(document, directory);
+    }
+    Ok(documents)
+}
+
+/// Removes empty fields, joins wrapped base64, and resolves paths against the kubeconfig's directory.
+fn normalise(value: &mut Value, directory: &Path) {
+    if let Value::Array(items) = value {
+        for item in items {
+            normalise(item, directory);
+        }
+    }
+    let Value::Object(fields) = value else { return };
+
+    // An extension belongs to another program, and is passed on unchanged.
+    fields.retain(|name, value| name == "extension" || !(value.is_null() || value == ""));
+    for (name, value) in fields.iter_mut().filter(|(name, _)| *name != "extension") {
+        let Value::String(text) = value else {
+            normalise(value, directory);
+            continue;
+        };
+
+        // A command without a slash is looked up in `PATH`.
+        let is_path = PATH_FIELDS.contains(&name.as_str()) || (name == "command" && text.contains('/'));
+        if is_path {
+            *text = directory.join(&text).to_string_lossy().into_owned();
+        } else if name.ends_with("-data") {
+            text.retain(|c| !c.is_ascii_whitespace());
+        }
+    }
+}
+
+/// Parses the named `context`, `cluster` or `user`.
+fn parse_entry<T: DeserializeOwned>(documents: &[Value], kind: &'static str, name: &str) -> Result<T, LoadError> {
+    let list = format!("{kind}s");
+    let mut entries = documents.iter().filter_map(|document| document[&list].as_array()).flatten();
+    let entry = entries.find(|entry| entry["name"] == name);
+
+    let name = name.to_owned();
+    let Some(fields) = entry.and_then(|entry| entry.get(kind)) else {
+        return Err(LoadError::NoEntry { kind, name });
+    };
+    // serde's message would quote the value.
+    serde_path_to_error::deserialize(fields).map_err(|error| {
+        let field = match error.path().iter().next() {
+            Some(_) => error.path().to_string(),
+            None if kind == "context" => "cluster".to_owned(),
+            None => "settings".to_owned(),
+        };
+        LoadError::Field { kind, name, field }
+    })
+}
+
+fn cluster_config(name: &str, cluster: &Cluster) -> Result<Config, LoadError> {
+    let invalid = |field: &str| LoadError::Field {
+        kind: "cluster",
+        name: name.to_owned(),
+        field: field.to_owned(),
+    };
+
+    let mut config = Config::new(server_url(cluster).ok_or_else(|| invalid("server"))?);
+    config.accept_invalid_certs = cluster.insecure_skip_tls_verify == Some(true);
+    config.tls_server_name.clone_from(&cluster.tls_server_name);
+    config.proxy_url = match &cluster.proxy_url {
+        Some(url) => Some(url.parse().map_err(|_| invalid("proxy-url"))?),
+        None => proxy::from_environment(&config.cluster_url, |name| std::env::var(name).ok()),
+    };
+
+    // This conversion reads the authority from its file or from base64.
+    if let Some(pem) = ExecAuthCluster::try_from(cluster)?.certificate_authority_data {
+        let certificates = CertificateDer::pem_slice_iter(&pem).flatten();
+        let certificates: Vec<Vec<u8>> = certificates.map(|certificate| certificate.to_vec()).collect();
+        if certificates.is_empty() {
+            return Err(invalid("certificate-authority"));
+        }
+        config.root_cert = Some(certificates);
+    }
+    Ok(config)
+}
+
+fn has_scheme(cluster: &Cluster) -> bool {
+    cluster.server.as_ref().is_some_and(|server| server.contains("://"))
+}
+
+/// Parses the server's URL. Without a scheme, a cluster with TLS settings gets `https`, and any other gets `http`.
+fn server_url(cluster: &Cluster) -> Option<Uri> {
+    let server = cluster.server.as_deref()?.trim();
+    let has_tls_settings = cluster.certificate_authority.is_some()
+        || cluster.certificate_authority_data.is_some()
+        || cluster.insecure_skip_tls_verify == Some(true);
+
+    let url: Uri = match (has_scheme(cluster), has_tls_settings) {
+        (true, _) => server.parse().ok()?,
+        (false, true) => format!("https://{server}").parse().ok()?,
+        (false, false) => format!("http://{server}").parse().ok()?,
+    };
+    let is_usable = matches!(url.scheme_str(), Some("http" | "https")) && url.host() != Some("");
+    is_usable.then_some(url)
+}
