@@ -9,26 +9,21 @@
 
 use std::error::Error;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{Request, Response, Uri};
+use axum::http::{Request, Response};
 use futures::{FutureExt as _, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::Config;
-use kube::client::RustlsTlsError::InvalidServerName;
 use kube::client::retry::RetryPolicy;
 use kube::client::{ClientBuilder, ConfigExt as _};
 use kube::config::AuthInfo;
-use rustls::pki_types::ServerName;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::filter::AsyncFilterLayer;
@@ -42,6 +37,7 @@ use tower_service::Service;
 use super::credentials::{self, Credentials};
 use super::pages::Pages;
 use super::proxy;
+use super::tls_settings::TlsSettings;
 
 /// The idle time before a TCP keepalive probe, and between probes. Load balancers drop connections after a few idle minutes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
@@ -65,7 +61,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 #[error("no connection to {server}")]
 struct ConnectError {
-    server: Uri,
+    server: String,
     source: BoxError,
 }
 
@@ -110,7 +106,8 @@ pub(super) async fn client(mut config: Config) -> kube::Result<ClientBuilder<imp
     let connector = tls.wrap(proxy::connector(&config, &tls, connector)?);
     // A proxy or a server can accept a connection and never finish the handshake.
     let connector = Timeout::new(connector, config.connect_timeout.unwrap_or(RESPONSE_TIMEOUT));
-    let server = proxy::endpoint(&config.cluster_url);
+    let server = proxy::endpoint(&config.cluster_url).to_string();
+    let server = server.trim_end_matches('/').to_owned();
     let connector = connector.map_err(|source| ConnectError { server, source });
 
     // Without a timer, the pool never closes idle connections.
@@ -136,35 +133,6 @@ pub(super) async fn client(mut config: Config) -> kube::Result<ClientBuilder<imp
         pages.call(request, move |request| service.clone().oneshot(request).boxed())
     });
     Ok(ClientBuilder::new(service, config.default_namespace))
-}
-
-/// The TLS settings for the API server, and for an `https` proxy.
-pub(super) struct TlsSettings {
-    config: rustls::ClientConfig,
-    server_name: Option<ServerName<'static>>,
-}
-
-impl TlsSettings {
-    fn new(cluster: &Config, certificate: Option<CertifiedKey>) -> kube::Result<Self> {
-        let mut config = cluster.rustls_client_config()?;
-        if let Some(certificate) = certificate {
-            config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certificate));
-        }
-
-        let server_name = cluster.tls_server_name.clone().map(ServerName::try_from).transpose();
-        let server_name = server_name.map_err(|error| kube::Error::RustlsTls(InvalidServerName(error)))?;
-        Ok(Self { config, server_name })
-    }
-
-    pub(super) fn wrap<C>(&self, connector: C) -> HttpsConnector<C> {
-        let mut builder = HttpsConnectorBuilder::new()
-            .with_tls_config(self.config.clone())
-            .https_or_http();
-        if let Some(name) = &self.server_name {
-            builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name.clone()));
-        }
-        builder.enable_http1().wrap_connector(connector)
-    }
 }
 
 /// A handle for reconnecting all of a client's watches. It takes effect when added to the client as a layer.

@@ -16,7 +16,7 @@ use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use secrecy::ExposeSecret as _;
+use secrecy::{ExposeSecret as _, SecretString};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;
@@ -90,14 +90,14 @@ impl Credentials {
 
         let output = run_plugin(plugin).await?;
         let mut credentials = Self::default();
-        if !output.client_certificate_data.is_empty() {
-            let (chain, key) = (output.client_certificate_data, output.client_key_data);
+        if let Some(chain) = output.client_certificate_data {
+            let key = output.client_key_data.unwrap_or_default();
             credentials.certificate = Some(parse_certificate(chain.as_bytes(), key.as_bytes())?);
         }
-        if !output.token.is_empty() {
+        if let Some(token) = output.token {
             let source = Source::Plugin(Box::new(plugin.clone()));
             let renewal = output.expiration_timestamp.map(|expiry| (expiry, source));
-            credentials.token = Some(Token::new(&output.token, renewal)?);
+            credentials.token = Some(Token::new(&token, renewal)?);
         }
         Ok(credentials)
     }
@@ -109,7 +109,7 @@ fn load_certificate(user: &AuthInfo) -> Result<Option<CertifiedKey>, LoginError>
         return Ok(None);
     };
 
-    let key_data = user.client_key_data.as_ref().map(|data| data.expose_secret());
+    let key_data = user.client_key_data.as_ref().map(SecretString::expose_secret);
     let key = read_pem("client-key-data", key_data, user.client_key.as_ref())?;
     parse_certificate(&chain, &key.unwrap_or_default()).map(Some)
 }
@@ -125,7 +125,9 @@ fn read_pem(field: &'static str, base64: Option<&str>, file: Option<&String>) ->
 
 fn parse_certificate(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, LoginError> {
     let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(chain).flatten().collect();
-    let leaf = chain.first().and_then(|der| x509_parser::parse_x509_certificate(der).ok());
+    let leaf = chain
+        .first()
+        .and_then(|der| x509_parser::parse_x509_certificate(der).ok());
     let (_, leaf) = leaf.ok_or(LoginError::Invalid("client-certificate"))?;
 
     let key = PrivateKeyDer::from_pem_slice(key)
@@ -199,7 +201,7 @@ impl Token {
             }
             Some((expiry, Source::Plugin(plugin))) => {
                 let output = run_plugin(plugin).await?;
-                *header = bearer_header(&output.token)?;
+                *header = bearer_header(&output.token.ok_or(LoginError::Invalid("token"))?)?;
                 *expiry = output.expiration_timestamp.unwrap_or(Timestamp::MAX);
             }
             None => {}
@@ -220,12 +222,12 @@ struct ExecCredential {
     status: PluginOutput,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct PluginOutput {
-    token: String,
-    client_certificate_data: String,
-    client_key_data: String,
+    token: Option<String>,
+    client_certificate_data: Option<String>,
+    client_key_data: Option<String>,
     expiration_timestamp: Option<Timestamp>,
 }
 
@@ -248,7 +250,11 @@ async fn run_plugin(plugin: &ExecConfig) -> Result<PluginOutput, LoginError> {
         }
     }
     command.env("KUBERNETES_EXEC_INFO", info.to_string());
-    command.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
+    command.stdin(if is_interactive {
+        Stdio::inherit()
+    } else {
+        Stdio::null()
+    });
 
     let output = match command.stdout(Stdio::piped()).spawn() {
         Ok(child) => child.wait_with_output().await,
@@ -265,11 +271,15 @@ async fn run_plugin(plugin: &ExecConfig) -> Result<PluginOutput, LoginError> {
         return Err(LoginError::PluginFailed(name, output.status));
     }
 
-    let credential: Option<ExecCredential> = serde_saphyr::from_slice(&output.stdout).ok();
-    credential
-        .map(|credential| credential.status)
-        .filter(|status| !status.token.is_empty() || !status.client_certificate_data.is_empty())
-        .ok_or(LoginError::PluginOutput(name))
+    parse_plugin_output(&output.stdout).ok_or(LoginError::PluginOutput(name))
+}
+
+/// Returns `None` unless the output has a token or a certificate. The parser's error would quote the output.
+fn parse_plugin_output(stdout: &[u8]) -> Option<PluginOutput> {
+    let ExecCredential { mut status } = serde_saphyr::from_slice(stdout).ok()?;
+    status.token.take_if(|token| token.is_empty());
+    status.client_certificate_data.take_if(|chain| chain.is_empty());
+    (status.token.is_some() || status.client_certificate_data.is_some()).then_some(status)
 }
 
 #[cfg(test)]

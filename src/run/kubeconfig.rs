@@ -19,6 +19,8 @@ use super::proxy;
 /// The fields whose value is a path, which is relative to the kubeconfig.
 const PATH_FIELDS: [&str; 4] = ["certificate-authority", "client-certificate", "client-key", "tokenFile"];
 
+const PLUGIN_EXTENSION: &str = "client.authentication.k8s.io/exec";
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
     #[error(transparent)]
@@ -54,7 +56,9 @@ pub(super) fn load(files: &[PathBuf], context: Option<&str>) -> Result<Config, L
         documents.extend(read_file(file)?);
     }
 
-    let current_context = documents.iter().find_map(|document| document["current-context"].as_str());
+    let current_context = documents
+        .iter()
+        .find_map(|document| document["current-context"].as_str());
     let name = context.or(current_context).ok_or(LoadError::NoCurrentContext)?;
     let context: Context = parse_entry(&documents, "context", name)?;
     let cluster: Cluster = parse_entry(&documents, "cluster", &context.cluster)?;
@@ -108,9 +112,13 @@ fn normalise(value: &mut Value, directory: &Path) {
     }
     let Value::Object(fields) = value else { return };
 
-    // An extension belongs to another program, and is passed on unchanged.
-    fields.retain(|name, value| name == "extension" || !(value.is_null() || value == ""));
-    for (name, value) in fields.iter_mut().filter(|(name, _)| *name != "extension") {
+    fields.retain(|_, value| !(value.is_null() || value == ""));
+    for (name, value) in fields {
+        // Extensions belong to other programs. Only that of a login plugin is used, and passed on unchanged.
+        if let ("extensions", Value::Array(extensions)) = (name.as_str(), &mut *value) {
+            extensions.retain(|entry| entry["name"] == PLUGIN_EXTENSION && entry.get("extension").is_some());
+            continue;
+        }
         let Value::String(text) = value else {
             normalise(value, directory);
             continue;
@@ -129,7 +137,10 @@ fn normalise(value: &mut Value, directory: &Path) {
 /// Parses the named `context`, `cluster` or `user`.
 fn parse_entry<T: DeserializeOwned>(documents: &[Value], kind: &'static str, name: &str) -> Result<T, LoadError> {
     let list = format!("{kind}s");
-    let mut entries = documents.iter().filter_map(|document| document[&list].as_array()).flatten();
+    let mut entries = documents
+        .iter()
+        .filter_map(|document| document[&list].as_array())
+        .flatten();
     let entry = entries.find(|entry| entry["name"] == name);
 
     let name = name.to_owned();

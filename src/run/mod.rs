@@ -12,6 +12,7 @@ pub mod leader;
 mod lease_watch;
 mod pages;
 mod proxy;
+mod tls_settings;
 
 use std::sync::Arc;
 

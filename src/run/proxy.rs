@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceExt as _};
 
-use super::client::TlsSettings;
+use super::tls_settings::TlsSettings;
 
 /// The transport to the API server. TLS at this level is for an `https` proxy; the API server's TLS runs on top of it.
 type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
