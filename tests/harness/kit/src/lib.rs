@@ -19,6 +19,7 @@ mod paths;
 pub mod random;
 mod releases;
 mod samples;
+mod terminal;
 mod user_managed;
 mod validators;
 mod wait;
@@ -31,6 +32,7 @@ pub use operator::{Balancer, Call, Operator, Pair, Proxy, RequestAction, free_po
 pub use paths::{operator_binary, root};
 pub use releases::Release;
 pub use samples::plain_sample;
+pub use terminal::PseudoTerminal;
 pub use user_managed::UserManagedNodes;
 pub use validators::{EIGHT, FIVE, FOUR, SIX, THREE, TWO, Validators};
 pub use wait::{DEFAULT_TIMEOUT, TIMEOUT_FACTOR, wait_for};
