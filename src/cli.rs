@@ -20,12 +20,14 @@ use crate::commands::forward::ForwardArgs;
 use crate::commands::import::ImportArgs;
 use crate::commands::init::InitArgs;
 use crate::commands::manifests::ManifestsArgs;
+use crate::commands::peers::settings::is_operator_flag;
 use crate::commands::peers::{PeersArgs, PeersCommandError};
 use crate::commands::probe::ProbeArgs;
 use crate::commands::recover::RecoverArgs;
 use crate::commands::reset::ResetArgs;
 use crate::commands::restart::{RestartArgs, RestartError};
 use crate::commands::soroban_limits::SorobanLimitsArgs;
+use crate::commands::status::StatusArgs;
 use crate::commands::wait::WaitArgs;
 use crate::pod::await_ledger::AwaitLedger;
 use crate::pod::health::{Health, HealthError};
@@ -34,8 +36,8 @@ use crate::pod::render_config::{RenderConfig, RenderError};
 use crate::pod::start::{Start, program};
 use crate::run::{self, OperatorArgs, OperatorError};
 use crate::util::error_chain::on_one_line;
-use crate::util::telemetry::{self, LogFormat};
-use crate::util::text::plain;
+use crate::util::telemetry;
+use crate::util::terminal::{Terminal, Wrapped};
 
 #[doc(hidden)]
 pub use crate::compat::aliases::cli::*;
@@ -54,7 +56,9 @@ enum Command {
     Run(Box<OperatorArgs>),
     /// Print the manifests that install the operator for the whole cluster
     ///
-    /// kubectl create namespace stellar && stellar-operator manifests --image IMAGE | kubectl apply --server-side -f -
+    /// kubectl create namespace stellar
+    ///
+    /// stellar-operator manifests --image IMAGE | kubectl apply --server-side -f -
     ///
     /// To keep the labels of an existing namespace, apply with --selector '!pod-security.kubernetes.io/enforce'.
     /// Install the operator only once per cluster: a second installation takes over the permissions of the first.
@@ -74,6 +78,12 @@ enum Command {
     /// If a stage takes long, the command prints what is blocking it. Your account needs to list stellarnodes,
     /// deployments and pods. Exit code: 0 once the network is usable, otherwise 1.
     Wait(WaitArgs),
+    /// Show whether a network is well, what to do, and what each node is doing
+    ///
+    /// Covers validators, user-managed nodes, RPC, Horizon and friendbot, and changes nothing. The role view is enough;
+    /// with permission to get pods/proxy, the command also shows the current ledger. Exit code: 0 if the cluster could
+    /// be read, whatever the network's state, otherwise 1.
+    Status(StatusArgs),
     /// Serve a network at one local port, with the paths of stellar/quickstart
     ///
     /// Horizon is at /, RPC at /rpc, friendbot at /friendbot and the archive at /archive. A request waits up to a
@@ -88,8 +98,8 @@ enum Command {
     /// Show each validator's address, the peers that its pod loaded, and any pending restart with its reason
     ///
     /// Reads the cluster with your kubeconfig, changes nothing, and does not need a running operator. The command runs
-    /// the operator's decision logic with the settings that the operator recorded on the peer lists. Flags override
-    /// these settings.
+    /// the operator's decision logic with the settings that the operator recorded on the peer lists. The flags of run
+    /// override these settings: `stellar-operator help peers` lists them.
     ///
     /// LOADED is 3/3 if the pod loaded all three other validators at start-up, `older` if it loaded an older peer list,
     /// and - if this is unknown.
@@ -199,6 +209,9 @@ pub enum CliError {
 /// The subcommands that run inside pods. The help lists them separately, because users do not run them.
 const POD_COMMANDS: [&str; 6] = ["run", "render-config", "start", "await-ledger", "health", "history"];
 
+/// Longer lines are hard to read, however wide the terminal is.
+const MAX_HELP_WIDTH: usize = 100;
+
 /// The executable name under which the program acts as a kubectl plugin with all subcommands.
 const PLUGIN: &str = "kubectl-stellar";
 
@@ -211,9 +224,54 @@ const PEERS_USAGE: &str = "kubectl stellar-peers";
 /// Prints an error that has no [`CliError`] variant. That enum is public and exhaustive, so it cannot gain variants.
 fn report_error(result: Result<ExitCode, impl std::error::Error + 'static>) -> ExitCode {
     result.unwrap_or_else(|error| {
-        eprintln!("stellar-operator: {}", plain(&on_one_line(&error)));
+        print_error(&error);
         ExitCode::FAILURE
     })
+}
+
+/// Prints an error with its causes to standard error.
+#[doc(hidden)]
+pub fn print_error(error: &dyn std::error::Error) {
+    // There is nowhere to report a failure of this write.
+    let _ = writeln!(
+        Wrapped::new(std::io::stderr()),
+        "stellar-operator: {}",
+        on_one_line(error)
+    );
+}
+
+/// Wraps the help to the terminal. For clap, a width of 0 means that no line is wrapped.
+fn fit_help(command: clap::Command) -> clap::Command {
+    command.term_width(Terminal::stdout().map_or(0, |terminal| terminal.width.min(MAX_HELP_WIDTH)))
+}
+
+/// Wraps the usage lines of the subcommands, which clap leaves as long as their required flags make them.
+fn fit_usage(command: clap::Command, name: &str, width: usize) -> clap::Command {
+    const INDENT: &str = "       ";
+
+    command.mut_subcommands(|subcommand| {
+        let name = format!("{name} {}", subcommand.get_name());
+        let usage = subcommand.clone().bin_name(&name).render_usage().to_string();
+        let subcommand = fit_usage(subcommand, &name, width);
+        if usage.lines().all(|line| line.len() <= width) {
+            return subcommand;
+        }
+
+        // A flag stays on one line with its value.
+        let usage = usage.trim_start_matches("Usage: ").replace(" <", "\0<");
+        let options = textwrap::Options::new(width)
+            .initial_indent(INDENT)
+            .subsequent_indent(INDENT);
+        let usage = textwrap::fill(&usage, options.word_splitter(textwrap::WordSplitter::NoHyphenation));
+        subcommand.override_usage(usage.trim_start().replace('\0', " "))
+    })
+}
+
+/// Hides the operator's flags from the help of `peers` and its subcommand, where they would be most of the page.
+fn hide_operator_flags(peers: clap::Command) -> clap::Command {
+    peers
+        .mut_args(|flag| if is_operator_flag(&flag) { flag.hide(true) } else { flag })
+        .mut_subcommands(hide_operator_flags)
 }
 
 impl Cli {
@@ -228,8 +286,18 @@ impl Cli {
         }
 
         let mut command = Self::command_with_grouped_help();
+        if arguments.get(1).is_none_or(|subcommand| subcommand != "help") {
+            command = command.mut_subcommands(|subcommand| match subcommand.get_name() {
+                "peers" => hide_operator_flags(subcommand),
+                _ => subcommand,
+            });
+        }
         if executable == Some(PLUGIN.as_ref()) {
             command = command.bin_name("kubectl stellar");
+        }
+        if let Some(terminal) = Terminal::stdout() {
+            let name = command.get_bin_name().unwrap_or(command.get_name()).to_owned();
+            command = fit_usage(command, &name, terminal.width);
         }
 
         let matches = command.try_get_matches_from_mut(arguments)?;
@@ -240,12 +308,12 @@ impl Cli {
     ///
     /// clap supports only one heading for subcommands, so the pod commands are hidden there and listed after the help.
     fn command_with_grouped_help() -> clap::Command {
-        let mut command = Self::command();
+        let mut command = fit_help(Self::command());
         let heading = command.get_styles().get_header();
         let pod_commands = command
             .get_subcommands()
             .filter(|subcommand| POD_COMMANDS.contains(&subcommand.get_name()));
-        let section = clap::Command::new("pods")
+        let section = fit_help(clap::Command::new("pods"))
             .subcommands(pod_commands.cloned())
             .disable_help_subcommand(true)
             .help_template(format!(
@@ -263,7 +331,7 @@ impl Cli {
     fn read_as_peers(arguments: Vec<OsString>) -> Result<Self, clap::Error> {
         let mut all = Self::command();
         let peers = all.find_subcommand_mut("peers").map(std::mem::take).unwrap_or_default();
-        let mut plugin = peers
+        let mut plugin = fit_help(hide_operator_flags(peers))
             .name(PEERS_USAGE)
             .bin_name(PEERS_USAGE)
             .version(env!("STELLAR_OPERATOR_VERSION"));
@@ -283,34 +351,39 @@ impl Cli {
                 Ok(ExitCode::SUCCESS)
             }
             Command::Peers(args) => {
-                let _log = telemetry::start(LogFormat::Pretty);
-                Ok(Box::pin(args.run(&mut std::io::stdout().lock())).await?)
+                let _log = telemetry::start_for_command();
+                Ok(Box::pin(args.run_on(Terminal::stdout(), &mut std::io::stdout().lock())).await?)
             }
             Command::Restart(args) => {
-                args.run(&mut std::io::stdout().lock()).await?;
+                args.run(&mut wrapped_stdout()).await?;
                 Ok(ExitCode::SUCCESS)
             }
-            Command::Reset(args) => Ok(report_error(args.run(&mut std::io::stdout().lock()).await)),
+            Command::Reset(args) => Ok(report_error(args.run(&mut wrapped_stdout()).await)),
             Command::Backup(args) => Ok(report_error(
                 Box::pin(args.run(&mut std::io::stdout(), &mut std::io::stderr())).await,
             )),
-            Command::Recover(args) => Ok(report_error(Box::pin(args.run(&mut std::io::stdout())).await)),
+            Command::Recover(args) => Ok(report_error(Box::pin(args.run(&mut wrapped_stdout())).await)),
             Command::Manifests(args) => Ok(report_error(args.run(&mut std::io::stdout().lock()))),
             Command::Init(args) => Ok(report_error(args.run(&mut std::io::stdout().lock()))),
             Command::Import(args) => Ok(report_error(args.run(&mut std::io::stdout().lock()))),
             Command::Wait(args) => {
-                let _log = telemetry::start(LogFormat::Pretty);
-                Ok(report_error(Box::pin(args.run(&mut std::io::stdout())).await))
+                let _log = telemetry::start_for_command();
+                Ok(report_error(Box::pin(args.run(&mut wrapped_stdout())).await))
             }
+            // The screen says what is missing, and a log would only disturb it.
+            Command::Status(args) => Ok(report_error(Box::pin(args.run()).await)),
             Command::Forward(args) => {
-                let _log = telemetry::start(LogFormat::Pretty);
+                let _log = telemetry::start_for_command();
                 Ok(report_error(Box::pin(args.run(&mut std::io::stdout())).await))
             }
             Command::SorobanLimits(args) => Ok(report_error(Box::pin(args.run(&mut std::io::stdout())).await)),
             Command::Start(command) => Ok(report_error(command.run().await)),
             Command::AwaitLedger(command) => Ok(report_error(Box::pin(command.run()).await)),
             Command::Probe(args) => Ok(args.run(&mut std::io::stdout().lock()).await?),
-            Command::Check(args) => Ok(args.run(&mut std::io::stdout().lock(), &mut std::io::stderr().lock())?),
+            Command::Check(args) => {
+                let mut err = Wrapped::new(std::io::stderr());
+                Ok(args.run_on(Terminal::stdout(), &mut std::io::stdout().lock(), &mut err)?)
+            }
             Command::Config(command) => {
                 command
                     .run(&mut std::io::stdout().lock(), &mut std::io::stderr().lock())
@@ -342,6 +415,10 @@ impl Cli {
             }
         }
     }
+}
+
+fn wrapped_stdout() -> Wrapped<std::io::Stdout> {
+    Wrapped::new(std::io::stdout())
 }
 
 fn print_completion(shell: Shell) -> std::io::Result<()> {
@@ -393,15 +470,19 @@ mod tests {
     }
 
     #[test]
-    fn only_the_long_help_of_peers_lists_the_operator_flags() {
-        for command in ["peers", "peers quorum"] {
-            let short = output_of(&format!("stellar-operator {command} -h"));
-            let long = output_of(&format!("stellar-operator {command} --help"));
+    fn only_the_help_subcommand_lists_the_operator_flags_of_peers() {
+        for command in ["stellar-operator peers", "stellar-operator peers quorum", PEERS_PLUGIN] {
+            for flag in ["-h", "--help"] {
+                let help = output_of(&format!("{command} {flag}"));
 
-            assert!(short.contains("--namespace"), "{short}");
-            assert!(!short.contains("Discovery and restarts"), "{short}");
-            assert!(long.contains("--min-ready"), "{long}");
+                assert!(help.contains("--namespace"), "{help}");
+                assert!(!help.contains("--min-ready"), "{help}");
+            }
+            let with_flag = format!("{command} --min-ready 1s");
+            assert!(Cli::read(with_flag.split(' ').map(OsString::from)).is_ok(), "{command}");
         }
+
+        assert!(output_of("stellar-operator help peers").contains("--min-ready"));
         assert!(output_of("stellar-operator run -h").contains("--min-ready"));
     }
 

@@ -2,8 +2,7 @@
 
 use std::process::ExitCode;
 
-use stellar_k8s::cli::Cli;
-use stellar_k8s::util::text::plain;
+use stellar_k8s::cli::{Cli, print_error};
 use tikv_jemallocator::Jemalloc;
 
 /// Every watch event allocates and frees objects of many sizes. jemalloc returns that memory to the system after a
@@ -15,7 +14,7 @@ fn main() -> ExitCode {
     match start() {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("stellar-operator: {}", plain(&format!("{error:#}")));
+            print_error(&*error);
             ExitCode::FAILURE
         }
     }

@@ -11,11 +11,13 @@ pub(crate) mod manifests;
 mod network;
 pub mod peers;
 pub mod probe;
+mod problems;
 mod prompt;
 pub(crate) mod recover;
 pub(crate) mod reset;
 pub mod restart;
 pub(crate) mod soroban_limits;
+pub(crate) mod status;
 pub(crate) mod wait;
 
 // These paths are part of the released API.

@@ -10,8 +10,8 @@ mod selectors;
 
 use std::collections::BTreeMap;
 
-use kube::ResourceExt as _;
 use kube::core::DeserializeGuard;
+use kube::{Resource, ResourceExt as _};
 
 use crate::controller::model::conditions::ConditionType;
 use crate::crd::{CompleteNode, Network, NodeType, StellarNode};
@@ -161,7 +161,7 @@ pub(super) fn components(nodes: &[DeserializeGuard<CompleteNode>]) -> Vec<Compon
 }
 
 /// Returns the name of the Deployment that a pod belongs to.
-pub(super) fn deployment_name(pod: &Pod) -> Option<&str> {
+pub(super) fn deployment_name(pod: &impl Resource) -> Option<&str> {
     let replica_set = &pod.owner_references().first()?.name;
     let hash = pod.labels().get(TEMPLATE_HASH_LABEL)?;
     replica_set.strip_suffix(hash.as_str())?.strip_suffix('-')

@@ -17,4 +17,6 @@ pub mod shared;
 pub(crate) mod single_flight;
 pub mod survive;
 pub mod telemetry;
+pub(crate) mod terminal;
 pub mod text;
+pub(crate) mod wrap;

@@ -5,10 +5,15 @@
 use std::io::{self, IsTerminal as _};
 
 use clap::ValueEnum;
+use tracing::{Event, Level, Subscriber};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::registry::LookupSpan;
 
-use super::text::PlainLines;
+use super::terminal::{Terminal, Wrapped};
+use super::text::{PlainLines, plain};
 
 /// Format of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -54,4 +59,46 @@ pub fn start(format: LogFormat) -> Log {
         LogFormat::Json => log.json().flatten_event(true).with_span_list(false).try_init(),
     };
     Log(guard)
+}
+
+/// Installs the logger for a command that a user runs. On a terminal, its warnings are plain sentences unless `RUST_LOG`
+/// asks for a log.
+pub(crate) fn start_for_command() -> Option<Log> {
+    if Terminal::detect(&io::stderr()).is_none() || std::env::var_os(EnvFilter::DEFAULT_ENV).is_some() {
+        return Some(start(LogFormat::Pretty));
+    }
+
+    let _ = tracing_subscriber::fmt()
+        .with_env_filter("stellar_k8s=warn")
+        .with_ansi(false)
+        .with_writer(|| Wrapped::new(io::stderr()))
+        .event_format(Sentence)
+        .try_init();
+    None
+}
+
+/// Formats an event as `warning: …` or `error: …`.
+struct Sentence;
+
+impl<S, N> FormatEvent<S, N> for Sentence
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> std::fmt::Result {
+        let mut message = String::new();
+        context.format_fields(Writer::new(&mut message), event)?;
+
+        let label = if *event.metadata().level() == Level::ERROR {
+            "error"
+        } else {
+            "warning"
+        };
+        writeln!(writer, "{label}: {}", plain(&message))
+    }
 }

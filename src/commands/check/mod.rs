@@ -56,6 +56,7 @@ use crate::core_config::Tolerance;
 use crate::crd::{self, StellarNode};
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
+use crate::util::terminal::Terminal;
 use crate::util::text::plain;
 use crate::webhook::wire::response::{bounded_errors, bounded_warnings};
 use manifests::{Manifests, flatten_list, list_files, parse_documents, read, render_kustomization};
@@ -139,6 +140,16 @@ impl CheckArgs {
     /// The exit code is 0 if all objects pass, 1 if an object has an error, and 2 if a file or document is not a
     /// manifest. The remaining files are checked even then.
     pub fn run(&self, out: &mut dyn Write, err: &mut dyn Write) -> Result<ExitCode, CheckError> {
+        self.run_on(None, out, err)
+    }
+
+    /// Like [`Self::run`], but fits the text to the terminal, if `out` is one.
+    pub(crate) fn run_on(
+        &self,
+        terminal: Option<Terminal>,
+        out: &mut dyn Write,
+        err: &mut dyn Write,
+    ) -> Result<ExitCode, CheckError> {
         let mut unreadable = Vec::new();
         let files = self.read_files(&mut unreadable);
         let (reports, parse_errors) = check(&files);
@@ -156,7 +167,10 @@ impl CheckArgs {
             writeln!(err, "{}", plain(&error.to_string()))?;
         }
         match self.output {
-            Output::Text => report::write_text(&reports, out)?,
+            Output::Text => match terminal {
+                Some(terminal) => report::write_for_terminal(&reports, terminal.width, out)?,
+                None => report::write_text(&reports, out)?,
+            },
             Output::Github => report::write_github_annotations(&reports, &unreadable, out)?,
             Output::Json => report::write_json(&reports, &unreadable, out)?,
         }

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::{CheckError, Report};
 use crate::util::text::{plain, without_seeds};
+use crate::util::wrap::wrap;
 
 /// Writes one line per finding, prefixed with the file and the object.
 pub(crate) fn write_text(reports: &[Report], out: &mut dyn Write) -> io::Result<()> {
@@ -19,6 +20,42 @@ pub(crate) fn write_text(reports: &[Report], out: &mut dyn Write) -> io::Result<
         }
     }
     Ok(())
+}
+
+/// Writes the findings below each object's name, and ends with a count. Objects without rules are only counted.
+pub(super) fn write_for_terminal(reports: &[Report], width: usize, out: &mut dyn Write) -> io::Result<()> {
+    let (checked, unchecked): (Vec<_>, Vec<_>) = reports
+        .iter()
+        .partition(|report| report.judged || !report.errors.is_empty() || !report.warnings.is_empty());
+
+    for report in &checked {
+        let title = match report.name.as_str() {
+            "" => format!("{}: {} in document {}", report.file, report.kind, report.document),
+            name => format!("{}: {} {name}", report.file, report.kind),
+        };
+        write!(out, "{}", wrap("", &plain(&title), 0, width))?;
+        // An object without rules can still have a finding, such as a placeholder.
+        for finding in findings(report).iter().skip(usize::from(!report.judged)) {
+            write!(out, "{}", wrap("  ", &plain(finding), 4, width))?;
+        }
+    }
+
+    let errors = checked.iter().map(|report| report.errors.len()).sum();
+    let warnings = checked.iter().map(|report| report.warnings.len()).sum();
+    let mut summary = format!(
+        "Checked {}: {}, {}.",
+        count(checked.len(), "object"),
+        count(errors, "error"),
+        count(warnings, "warning")
+    );
+    if !unchecked.is_empty() {
+        summary += &format!(" No rules apply to {}.", count(unchecked.len(), "other object"));
+    }
+    write!(out, "{}", wrap("", &summary, 0, width))
+}
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 fn findings(report: &Report) -> Vec<String> {

@@ -206,7 +206,7 @@ pub(crate) fn skipped_kind_warning(kind: OptionalKind, slots_namespace: &str) ->
     match kind {
         OptionalKind::Slots => format!(
             "your account is not allowed to list leases in namespace {slots_namespace}, where the operator records \
-             which validators are restarting: the output omits any restarts in progress"
+             which validators are restarting: a pending restart is explained by the operator's last report, if any"
         ),
         OptionalKind::Budgets => {
             "your account is not allowed to list poddisruptionbudgets, so the output assumes that no \

@@ -2,6 +2,7 @@
 //!
 //! Requests go through the API server's pod proxy, so the command also works from outside the cluster.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::Request;
@@ -35,10 +36,13 @@ pub(crate) struct Live {
     pub(crate) ledger: Option<u64>,
     /// The age of that ledger in seconds.
     pub(crate) ledger_age: Option<u64>,
+    /// The protocol version of that ledger, for `status`.
+    #[serde(skip)]
+    pub(crate) protocol: Option<u64>,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum LiveError {
+pub(crate) enum LiveError {
     #[error(
         "your account is not allowed to get pods/proxy in that namespace: use an account with the ClusterRole edit"
     )]
@@ -54,27 +58,41 @@ enum LiveError {
 }
 
 /// Sets [`Row::live`] for each row that has a pod. A failed request causes only a warning.
-pub(crate) async fn fill_in(client: &Client, rows: &mut [Row]) {
-    stream::iter(rows)
-        .for_each_concurrent(MAX_CONCURRENT_REQUESTS, |row| fill_in_row(client, row))
-        .await;
-}
+///
+/// With `merges_warnings`, the pods that fail for the same reason share one warning.
+pub(crate) async fn fill_in(client: &Client, rows: &mut [Row], merges_warnings: bool) {
+    let requests = stream::iter(rows).map(|row| fill_in_row(client, row));
+    let failures: Vec<_> = requests.buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
 
-async fn fill_in_row(client: &Client, row: &mut Row) {
-    let Some(pod) = &row.pod else { return };
-
-    let result = timeout(REQUEST_TIMEOUT, fetch_metrics(client, &row.namespace, pod)).await;
-    match result.unwrap_or(Err(LiveError::Timeout)) {
-        Ok(text) => row.live = Some(parse_metrics(&text)),
-        Err(error) => tracing::warn!(
-            "pod {}/{pod} could not be queried: {}",
-            row.namespace,
-            on_one_line(&error)
-        ),
+    let mut pods_by_cause: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (pod, error) in failures.into_iter().flatten() {
+        pods_by_cause.entry(on_one_line(&error)).or_default().push(pod);
+    }
+    for (cause, pods) in pods_by_cause {
+        if merges_warnings && pods.len() > 1 {
+            tracing::warn!("{} pods could not be queried: {cause}", pods.len());
+            continue;
+        }
+        for pod in pods {
+            tracing::warn!("pod {pod} could not be queried: {cause}");
+        }
     }
 }
 
-async fn fetch_metrics(client: &Client, namespace: &str, pod: &str) -> Result<String, LiveError> {
+/// Returns the pod's name and the error if the request fails.
+async fn fill_in_row(client: &Client, row: &mut Row) -> Option<(String, LiveError)> {
+    let pod = row.pod.as_ref()?;
+
+    let result = timeout(REQUEST_TIMEOUT, query(client, &row.namespace, pod)).await;
+    match result.unwrap_or(Err(LiveError::Timeout)) {
+        Ok(live) => row.live = Some(live),
+        Err(error) => return Some((format!("{}/{pod}", row.namespace), error)),
+    }
+    None
+}
+
+/// Asks a pod's sidecar for the state of its stellar-core. The caller sets the timeout.
+pub(crate) async fn query(client: &Client, namespace: &str, pod: &str) -> Result<Live, LiveError> {
     let port = labels::HEALTH_PORT;
     let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
     let response = client.request_stream(Request::get(path).body(Vec::new())?).await;
@@ -85,7 +103,7 @@ async fn fetch_metrics(client: &Client, namespace: &str, pod: &str) -> Result<St
 
     let mut text = Vec::new();
     response.take(MAX_RESPONSE_BYTES).read_to_end(&mut text).await?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    Ok(parse_metrics(&String::from_utf8_lossy(&text)))
 }
 
 fn parse_metrics(text: &str) -> Live {
@@ -101,6 +119,7 @@ fn parse_metrics(text: &str) -> Live {
         others: find_metric(text, "stellar_health_group_peers"),
         ledger: find_metric(text, "stellar_core_ledger_num"),
         ledger_age: find_metric(text, "stellar_core_ledger_age"),
+        protocol: find_metric(text, "stellar_core_ledger_version"),
     }
 }
 
@@ -127,6 +146,7 @@ mod tests {
         let text = "# HELP stellar_core_ledger_num Number of the last closed ledger.\n\
                     stellar_core_ledger_num{build=\"v26\",network=\"A {Network} ; 2026\"} 81\n\
                     stellar_core_ledger_age{build=\"v26\"} 3\n\
+                    stellar_core_ledger_version{build=\"v26\"} 26\n\
                     stellar_core_booting{build=\"v26\"} 0\n\
                     stellar_core_synced{build=\"v26\"} 1\n\
                     stellar_health_group_peers 4\n\
@@ -138,6 +158,7 @@ mod tests {
             others: Some(4),
             ledger: Some(81),
             ledger_age: Some(3),
+            protocol: Some(26),
         };
         assert_eq!(parse_metrics(text), expected);
     }

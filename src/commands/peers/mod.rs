@@ -9,18 +9,19 @@
 
 mod access;
 mod budgets;
+mod compact;
 #[cfg(test)]
 mod diagnosis_tests;
 mod dot;
 mod dry_run;
-mod live;
-mod quorum;
+pub(super) mod live;
+pub(super) mod quorum;
 mod rows;
 mod select;
 mod servers;
-pub(super) mod settings;
+pub(crate) mod settings;
 mod stored;
-mod table;
+pub(super) mod table;
 pub(super) mod view;
 
 use std::convert::Infallible;
@@ -36,7 +37,10 @@ use crate::controller::observe::caches::OptionalKind;
 use crate::kubernetes::api::ApiError;
 use crate::peers::NodeId;
 use crate::run::connection::ConnectionError;
+use crate::util::terminal::Terminal;
+use crate::util::wrap::wrap;
 use crate::util::{clock, error_chain};
+use compact::CompactTable;
 use quorum::QuorumArgs;
 use rows::{Health, Row, rows};
 use select::{LabelMatches, Selection};
@@ -113,6 +117,19 @@ enum Output {
     Dot,
 }
 
+/// The table for a pipe and for `-o wide`, or the table for a terminal.
+enum Layout {
+    Full(Table),
+    Compact(CompactTable),
+}
+
+/// The first output, or a later output of `--watch`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    First,
+    Changes,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum PeersCommandError {
     #[error(transparent)]
@@ -148,7 +165,16 @@ pub enum PeersCommandError {
 impl PeersArgs {
     /// Prints the validators to `out`. With `--watch`, this continues until `out` is closed.
     pub async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
-        match self.dispatch(out).await {
+        self.run_on(None, out).await
+    }
+
+    /// Like [`Self::run`], but fits the default table to the terminal, if `out` is one.
+    pub(crate) async fn run_on(
+        &self,
+        terminal: Option<Terminal>,
+        out: &mut dyn Write,
+    ) -> Result<ExitCode, PeersCommandError> {
+        match self.dispatch(terminal, out).await {
             // Errors normally exit with 1, which `--check` reserves for pending changes.
             Err(error) if self.check => {
                 tracing::error!("{}", error_chain::on_one_line(&error));
@@ -158,9 +184,9 @@ impl PeersArgs {
         }
     }
 
-    async fn dispatch(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
+    async fn dispatch(&self, terminal: Option<Terminal>, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
         if let Some(PeersSubcommand::Quorum(args)) = &self.subcommand {
-            return args.run(out).await;
+            return args.run(terminal, out).await;
         }
 
         let view = self.source.open(|kind| self.warns_if_forbidden(kind)).await?;
@@ -168,12 +194,17 @@ impl PeersArgs {
 
         if self.dry_run {
             warn_about_slots_elsewhere(&plans);
-            out.write_all(dry_run::render(&plans).as_bytes())?;
+            for line in dry_run::render(&plans).lines() {
+                match terminal {
+                    Some(terminal) => write!(out, "{}", wrap("", line, 2, terminal.width))?,
+                    None => writeln!(out, "{line}")?,
+                }
+            }
             Ok(ExitCode::SUCCESS)
         } else if self.output == Output::Dot {
             self.show_graph(&plans, out)
         } else {
-            self.show_rows(&view, &plans, out).await
+            self.show_rows(&view, &plans, terminal, out).await
         }
     }
 
@@ -205,6 +236,7 @@ impl PeersArgs {
         &self,
         view: &ClusterView,
         plans: &[(OperatorState, Plan)],
+        terminal: Option<Terminal>,
         out: &mut dyn Write,
     ) -> Result<ExitCode, PeersCommandError> {
         let selection = &self.selection;
@@ -214,7 +246,7 @@ impl PeersArgs {
             .map_err(PeersCommandError::Selector)?;
         let mut rows = selection.filter(view.rows(plans), label_matches.as_ref());
         if self.live {
-            live::fill_in(&view.client, &mut rows).await;
+            live::fill_in(&view.client, &mut rows, terminal.is_some()).await;
         }
 
         if rows.iter().any(|row| row.pending_restart.is_some()) {
@@ -230,7 +262,14 @@ impl PeersArgs {
         let mut table = Table::new(self.output == Output::Wide);
         table.shows_time = self.watch;
         table.live = self.live;
-        self.print(&rows, &mut table, !self.no_headers, out)?;
+        let mut layout = match terminal {
+            Some(Terminal { width, .. }) if self.output == Output::Table => {
+                let all_namespaces = self.source.all_namespaces;
+                Layout::Compact(CompactTable::new(table, &rows, all_namespaces, width, clock::now()))
+            }
+            _ => Layout::Full(table),
+        };
+        self.print(view, &rows, &mut layout, Part::First, out)?;
 
         let unparsable: Vec<&NodeId> = unparsable_nodes(plans)
             .filter(|node| selection.includes(&node.namespace, &node.name, label_matches.as_ref()))
@@ -239,7 +278,7 @@ impl PeersArgs {
         servers::warn_if_unhealthy(&view.caches.nodes());
 
         if self.watch {
-            let Err(error) = self.watch_rows(view, rows, label_matches, table, out).await;
+            let Err(error) = self.watch_rows(view, rows, label_matches, layout, out).await;
             return Err(error);
         }
         Ok(self.exit_code(&rows, !unparsable.is_empty()))
@@ -290,7 +329,7 @@ impl PeersArgs {
         view: &ClusterView,
         mut previous: Vec<Row>,
         mut label_matches: Option<LabelMatches>,
-        mut table: Table,
+        mut layout: Layout,
         out: &mut dyn Write,
     ) -> Result<Infallible, PeersCommandError> {
         loop {
@@ -308,8 +347,7 @@ impl PeersArgs {
             let current = self.selection.filter(all_rows, label_matches.as_ref());
             let changed = rows::changes(&previous, &current);
             if !changed.is_empty() {
-                let with_heading = false;
-                self.print(&changed, &mut table, with_heading, out)?;
+                self.print(view, &changed, &mut layout, Part::Changes, out)?;
             }
             previous = current;
         }
@@ -317,15 +355,23 @@ impl PeersArgs {
 
     fn print(
         &self,
+        view: &ClusterView,
         rows: &[Row],
-        table: &mut Table,
-        with_heading: bool,
+        layout: &mut Layout,
+        part: Part,
         out: &mut dyn Write,
     ) -> Result<(), PeersCommandError> {
         match self.output {
             Output::Table | Output::Wide | Output::Dot if rows.is_empty() => {}
             Output::Table | Output::Wide | Output::Dot => {
-                out.write_all(table.render(rows, with_heading, clock::now()).as_bytes())?;
+                let with_heading = part == Part::First && !self.no_headers;
+                let (nodes, now) = (view.caches.cached_nodes(), clock::now());
+                let text = match (layout, part) {
+                    (Layout::Full(table), _) => table.render(rows, with_heading, now),
+                    (Layout::Compact(table), Part::First) => table.render(rows, &nodes, with_heading, now),
+                    (Layout::Compact(table), Part::Changes) => table.render_changes(rows, &nodes, now),
+                };
+                out.write_all(text.as_bytes())?;
             }
             Output::Json => {
                 serde_json::to_writer_pretty(&mut *out, rows)?;

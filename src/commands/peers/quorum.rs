@@ -11,8 +11,9 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::PeersCommandError;
+use super::compact::network_line;
 use super::settings::OperatorState;
-use super::table::align_columns;
+use super::table::{COMPACT_GAP, GAP, align_columns};
 use super::view::ViewArgs;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::observe::caches::OptionalKind;
@@ -20,7 +21,9 @@ use crate::controller::peering::groups;
 use crate::controller::rollout::quorums::{QuorumHealth, Quorums};
 use crate::core_config::quorum::split::find_disjoint_quorums;
 use crate::crd::Network;
+use crate::util::terminal::Terminal;
 use crate::util::text::plain;
+use crate::util::wrap::wrap;
 
 const MAX_NAMES_PER_CELL: usize = 5;
 
@@ -73,11 +76,22 @@ struct Row {
     /// The members of the quorum set that run in this cluster.
     #[serde(skip)]
     trusts: Vec<String>,
+    /// Whether the quorum set has members that this command cannot see.
+    #[serde(skip)]
+    trusts_unknown: bool,
 }
 
 impl Row {
     fn id(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
+    }
+
+    fn describe_spare(&self) -> String {
+        match self.can_fail {
+            _ if self.has_quorum == Some(false) => "stopped".to_owned(),
+            Some(count) => count.to_string(),
+            None => "?".to_owned(),
+        }
     }
 
     fn describe_threshold(&self) -> Option<String> {
@@ -86,7 +100,11 @@ impl Row {
 }
 
 impl QuorumArgs {
-    pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
+    pub(crate) async fn run(
+        &self,
+        terminal: Option<Terminal>,
+        out: &mut dyn Write,
+    ) -> Result<ExitCode, PeersCommandError> {
         // Missing optional permissions cause no warning, unless the user asked for a specific operator's restart slots.
         let warn_about_slots = self.source.operator_namespace.is_some();
         let should_warn = |kind: OptionalKind| kind == OptionalKind::Slots && warn_about_slots;
@@ -98,7 +116,13 @@ impl QuorumArgs {
         }
 
         match self.output {
-            Output::Table => out.write_all(render_table(&rows).as_bytes())?,
+            Output::Table => {
+                let table = match terminal {
+                    Some(terminal) => render_compact(&rows, self.source.all_namespaces, terminal.width),
+                    None => render_table(&rows),
+                };
+                out.write_all(table.as_bytes())?;
+            }
             Output::Json => {
                 serde_json::to_writer_pretty(&mut *out, &rows)?;
                 writeln!(out)?;
@@ -107,6 +131,43 @@ impl QuorumArgs {
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// What the quorum sets of a network say about its voting validators.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Tolerance {
+    /// A quorum set is unknown, or has members that this command cannot see.
+    #[default]
+    Unknown,
+    NoQuorum,
+    /// This many more validators can fail.
+    Spare(usize),
+}
+
+impl Tolerance {
+    pub(crate) fn for_network(state: &OperatorState, network: &Network) -> Self {
+        let (mut rows, _) = analyse(state);
+        rows.retain(|row| row.network == network_name(network));
+        Self::from_rows(&rows)
+    }
+
+    fn from_rows(rows: &[Row]) -> Self {
+        // A validator that has never run has no known quorum set, and no vote that could matter.
+        let is_unknown = |row: &Row| row.trusts_unknown || (row.votes && row.threshold.is_none());
+        if rows.iter().any(is_unknown) || rows.iter().all(|row| row.threshold.is_none()) {
+            return Self::Unknown;
+        }
+
+        let voters = rows.iter().filter(|row| row.votes && row.has_quorum == Some(true));
+        voters
+            .filter_map(|row| row.can_fail)
+            .min()
+            .map_or(Self::NoQuorum, Self::Spare)
+    }
+}
+
+fn network_name(network: &Network) -> String {
+    plain(network.display_name().trim_matches('"'))
 }
 
 /// Returns a row for each validator, and warnings about the quorum configuration.
@@ -170,7 +231,7 @@ fn build_row<'a>(
     Row {
         namespace: validator.id.namespace.clone(),
         name: validator.id.name.clone(),
-        network: plain(validator.network.display_name().trim_matches('"')),
+        network: network_name(&validator.network),
         votes: validator.is_voting(),
         threshold: health.map(|health| health.set.threshold),
         entry_count: health.map(|health| health.set.entry_count()),
@@ -178,6 +239,7 @@ fn build_row<'a>(
         can_fail: health.and_then(|health| health.spare),
         stopped_without_it: dependants.map(|other| other.id.to_string()).collect(),
         trusts: trusted.cloned().collect(),
+        trusts_unknown: keys.iter().any(|key| !names.contains_key(key)),
     }
 }
 
@@ -225,26 +287,67 @@ fn render_table(rows: &[Row]) -> String {
     let mut lines = vec![heading.map(str::to_owned).to_vec()];
 
     for row in rows {
-        let can_fail = if row.has_quorum == Some(false) {
-            "stopped".to_owned()
-        } else if let Some(count) = row.can_fail {
-            count.to_string()
-        } else {
-            "?".to_owned()
-        };
         lines.push(vec![
             row.namespace.clone(),
             row.name.clone(),
             row.network.clone(),
             if row.votes { "yes" } else { "no" }.to_owned(),
             row.describe_threshold().unwrap_or_else(|| "?".to_owned()),
-            can_fail,
+            row.describe_spare(),
             describe_outage(row),
         ]);
     }
 
     let mut column_widths = Vec::new();
-    align_columns(&lines, &mut column_widths)
+    align_columns(&lines, &mut column_widths, GAP)
+}
+
+/// Renders each network for a terminal: its name, its table, and a conclusion.
+fn render_compact(rows: &[Row], all_namespaces: bool, width: usize) -> String {
+    let mut by_network: BTreeMap<&str, Vec<Row>> = BTreeMap::new();
+    for row in rows {
+        by_network.entry(&row.network).or_default().push(row.clone());
+    }
+
+    let mut sections = Vec::new();
+    for (network, rows) in by_network {
+        let heading = ["NAME", "VOTES", "NEEDS", "CAN FAIL", "WITHOUT IT"];
+        let mut lines = vec![heading.map(str::to_owned).to_vec()];
+        for row in &rows {
+            let outage = match (row.stopped_without_it.len(), row.can_fail) {
+                (count @ 2.., Some(_)) if row.votes => format!("{count} others stop"),
+                (count @ 2.., None) if row.votes => format!("{count} others may stop"),
+                _ => describe_outage(row),
+            };
+            lines.push(vec![
+                if all_namespaces { row.id() } else { row.name.clone() },
+                if row.votes { "yes" } else { "no" }.to_owned(),
+                row.describe_threshold().unwrap_or_else(|| "?".to_owned()),
+                row.describe_spare(),
+                outage,
+            ]);
+        }
+
+        sections.push(network_line(network, width));
+        sections.push(align_columns(&lines, &mut Vec::new(), COMPACT_GAP));
+        sections.push(wrap("", &conclude(&rows), 0, width));
+    }
+
+    if sections.is_empty() {
+        return "No validators found.\n".to_owned();
+    }
+    sections.join("\n")
+}
+
+fn conclude(rows: &[Row]) -> String {
+    match Tolerance::from_rows(rows) {
+        Tolerance::Unknown => "How many can fail depends on quorum sets that this command cannot see.".to_owned(),
+        Tolerance::NoQuorum => "Too few validators vote to form a quorum.".to_owned(),
+        Tolerance::Spare(0) => "No further validator can fail without stopping others.".to_owned(),
+        Tolerance::Spare(count) => {
+            format!("Any {count} of the voting validators can fail, and the others keep voting.")
+        }
+    }
 }
 
 /// Describes what would happen to the other validators if this validator went down.
@@ -368,6 +471,24 @@ mod tests {
 
         let table = render_table(&rows);
         assert!(table.contains("3 of 4   stopped"), "{table}");
+    }
+
+    #[test]
+    fn tolerance_is_known_only_if_all_members_are_in_sight() {
+        for (trusted, not_voting, expected) in [
+            (&NAMES[..], &[][..], Tolerance::Spare(1)),
+            (&NAMES, &["d"], Tolerance::Spare(0)),
+            (&NAMES, &["c", "d"], Tolerance::NoQuorum),
+            (&["a", "b", "c", "partner"], &[], Tolerance::Unknown),
+        ] {
+            let (rows, _) = analyse_network(3, trusted, not_voting);
+
+            assert_eq!(
+                Tolerance::from_rows(&rows),
+                expected,
+                "{trusted:?} without {not_voting:?}"
+            );
+        }
     }
 
     #[test]

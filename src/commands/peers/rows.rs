@@ -62,6 +62,9 @@ pub(crate) struct Row {
     pub(crate) up_to_date: Option<bool>,
     /// Reason of the pending restart, if any.
     pub(crate) pending_restart: Option<String>,
+    /// The check of the gate that blocks the pending restart, if that is known. `docs/architecture.md` lists them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) check: Option<&'static str>,
     pub(crate) health: Health,
     /// The status in one word.
     pub(crate) status: String,
@@ -99,6 +102,7 @@ impl Row {
             loaded: _,
             up_to_date: _,
             pending_restart,
+            check: _,
             health: _,
             status,
             why,
@@ -192,6 +196,7 @@ fn stellar_node_row(validator: &Validator, plan: &Plan, operator: &OperatorState
         stateful_set: None,
         up_to_date: loaded_view(validator).map(|loaded| plan.view(validator) == Some(loaded)),
         pending_restart: peers.pending_restart,
+        check: blocking_check(validator, plan),
         health: if is_invalid {
             Health::NeedsUser
         } else {
@@ -231,6 +236,7 @@ fn user_managed_row(validator: &Validator, plan: &Plan) -> Option<Row> {
         loaded: None,
         up_to_date: None,
         pending_restart: peers.pending_restart,
+        check: blocking_check(validator, plan),
         health: match condition.severity {
             Severity::Healthy => Health::Healthy,
             Severity::Waiting => Health::Waiting,
@@ -241,6 +247,10 @@ fn user_managed_row(validator: &Validator, plan: &Plan) -> Option<Row> {
         created: validator.created,
         live: None,
     })
+}
+
+fn blocking_check(validator: &Validator, plan: &Plan) -> Option<&'static str> {
+    plan.rollout.holds.get(&validator.id).map(|hold| hold.check)
 }
 
 fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
@@ -411,6 +421,7 @@ mod tests {
             loaded: Some(1),
             up_to_date: Some(true),
             pending_restart: Some(untrusted.to_owned()),
+            check: None,
             health: Health::Healthy,
             status: untrusted.to_owned(),
             why: untrusted.to_owned(),

@@ -1,4 +1,4 @@
-//! Warns about unhealthy Horizon and RPC nodes. They have no row in the table, but troubleshooting starts with `peers`.
+//! Warns about unhealthy Horizon and RPC nodes. They have no row in the table.
 
 use std::sync::Arc;
 

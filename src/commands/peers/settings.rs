@@ -4,9 +4,10 @@
 //! operators, so namespaces are grouped by that annotation. Flags passed to `peers` override the published values.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use crate::controller::Options;
 use crate::controller::model::published_settings::{PublishedSettings, parse_spacing};
@@ -50,10 +51,8 @@ impl FromArgMatches for OptionOverrides {
 impl Args for OptionOverrides {
     fn augment_args(command: Command) -> Command {
         // Few users override the operator's flags, so only the long help lists them.
-        let run_command = Options::augment_args(Command::new("run"));
         Options::augment_args(command).mut_args(|flag| {
-            let is_operator_flag = run_command.get_arguments().any(|other| other.get_id() == flag.get_id());
-            if is_operator_flag {
+            if is_operator_flag(&flag) {
                 flag.hide_short_help(true)
             } else {
                 flag
@@ -64,6 +63,12 @@ impl Args for OptionOverrides {
     fn augment_args_for_update(command: Command) -> Command {
         Options::augment_args_for_update(command)
     }
+}
+
+/// Returns `true` for the flags that `peers` shares with `run`.
+pub(crate) fn is_operator_flag(flag: &Arg) -> bool {
+    static RUN: LazyLock<Command> = LazyLock::new(|| Options::augment_args(Command::new("run")));
+    RUN.get_arguments().any(|other| other.get_id() == flag.get_id())
 }
 
 impl OptionOverrides {

@@ -8,17 +8,21 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kube::ResourceExt as _;
 
 use crate::controller::discovery::decide::Plan;
-use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reason};
+use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reason, UpdatePending};
 use crate::controller::model::problems::{Problem, ProblemReason};
 use crate::controller::model::severity::{Condition, Severity};
+use crate::controller::model::snapshot::Validator;
+use crate::controller::model::times::is_past;
 use crate::controller::model::upgrade_votes::UpgradedReason;
 use crate::controller::observe::observed::Observed;
-use crate::controller::rollout::gate::Rule;
+use crate::controller::rollout::gate::{Remedy, Rule};
 use crate::controller::rollout::plan::Step;
+use crate::controller::user_managed::restart_status::describe_cause;
 use crate::crd::{GuardedNode, StellarNode};
 use crate::peers::NodeId;
 
@@ -29,6 +33,9 @@ const RESTART_CONDITIONS: [ConditionType; 4] = [
     ConditionType::Reconciling,
     ConditionType::Stalled,
 ];
+
+/// How long after its first vote a restarted validator may still hold its slot.
+const TYPICAL_TRIAL: Duration = Duration::from_secs(120);
 
 /// Updates `plan` from the stored statuses. In `unread_pvc_namespaces`, the PVCs could not be read.
 pub(super) fn fill_in(
@@ -43,6 +50,75 @@ pub(super) fn fill_in(
     }
     copy_ledger_conditions(plan, observed, unread_pvc_namespaces);
     copy_upgrade_statuses(plan, observed);
+}
+
+/// Corrects the explanations of pending restarts in a plan that was made without the operator's Leases.
+///
+/// Such a plan cannot tell a validator that is restarting from one that has failed. It would suggest overriding a wait
+/// that is about to end, or spreading a change that has just broken a validator.
+pub(super) fn fill_in_without_slots(plan: &mut Plan, observed: &Observed, nodes: &[Arc<GuardedNode>]) {
+    // A user-managed node has no stored status, and a StellarNode's status may not mention the restart yet.
+    let user_managed = observed.user_managed_nodes().map(|(validator, ..)| validator);
+    for validator in observed
+        .snapshot
+        .validators
+        .iter()
+        .map(|validator| &**validator)
+        .chain(user_managed)
+    {
+        if let Some(other) = find_possible_holder(observed, validator) {
+            replace_wait(
+                plan,
+                validator,
+                &format!("waiting for {}, which may hold the restart slot", other.id),
+            );
+        }
+    }
+
+    for node in nodes.iter().filter_map(|node| node.0.as_ref().ok()) {
+        let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
+        copy_restart_status(plan, &id, node);
+    }
+    // A check of the slots may have refused first.
+    plan.rollout.holds.clear();
+}
+
+/// Returns another validator of the peer list that is down, or has only just begun to vote.
+fn find_possible_holder<'a>(observed: &'a Observed, validator: &Validator) -> Option<&'a Validator> {
+    let snapshot = &observed.snapshot;
+    let others = snapshot.validators.iter().map(|other| &**other);
+    let others = others.filter(|other| other.list == validator.list && other.id != validator.id && other.is_wanted());
+
+    let voting_since = |other: &Validator| other.pod.as_ref()?.voting_since.filter(|_| other.is_voting());
+    let newest = others.max_by_key(|other| voting_since(other).unwrap_or(snapshot.now))?;
+    let is_settled = voting_since(newest).is_some_and(|since| is_past(since, TYPICAL_TRIAL, snapshot.now));
+    (!is_settled).then_some(newest)
+}
+
+/// Replaces the explanation of a wait that could be overridden, wherever the plan quotes it.
+fn replace_wait(plan: &mut Plan, validator: &Validator, explanation: &str) {
+    let id = &validator.id;
+    if let Some((condition, _)) = plan.user_managed.statuses.get_mut(id)
+        && condition.reason == <&str>::from(UpdatePending::WaitsForTurn)
+    {
+        condition.message = format!("{}; {explanation}", describe_cause(validator));
+    }
+
+    let hold = plan.rollout.holds.get(id);
+    let Some(hold) = hold.filter(|hold| matches!(hold.remedy, Remedy::Override | Remedy::Approval(_))) else {
+        return;
+    };
+    let replace = |message: &str| message.replace(hold.wait.reason(), explanation);
+
+    for message in plan.slots.values_mut().filter_map(|slots| slots.waiting.get_mut(id)) {
+        *message = replace(message);
+    }
+    for finding in plan.reports.values_mut().flat_map(|report| &mut report.conditions) {
+        finding.message = replace(&finding.message).into();
+    }
+    for (condition, _) in plan.user_managed.statuses.values_mut() {
+        condition.message = replace(&condition.message);
+    }
 }
 
 /// Copies the conditions that the operator derives by contacting the node's pod.
@@ -116,6 +192,8 @@ fn is_blocked_without_pod_report(plan: &Plan, id: &NodeId) -> bool {
 
 /// Replaces the plan's explanation of a pending restart with the explanation in the stored status.
 fn copy_restart_status(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
+    plan.rollout.holds.remove(id);
+
     // `GiveBack` cancels a restart. Hide that step, because the restart may look blocked only for lack of a pod report.
     for slots in plan.slots.values_mut() {
         slots

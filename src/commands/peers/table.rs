@@ -1,12 +1,15 @@
 //! Formats the rows of `peers` as a kubectl-style table.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::live::Live;
 use super::rows::Row;
 
 /// Spaces between two columns, as in kubectl.
-const GAP: usize = 3;
+pub(crate) const GAP: usize = 3;
+
+/// Spaces between two columns of a table that has to fit a terminal.
+pub(crate) const COMPACT_GAP: usize = 2;
 
 /// A table that can be printed incrementally. Columns never shrink, so that later lines align with earlier lines.
 #[derive(Debug)]
@@ -37,10 +40,10 @@ impl Table {
         }
         lines.extend(rows.iter().map(|row| self.cells(row, now)));
 
-        align_columns(&lines, &mut self.widths)
+        align_columns(&lines, &mut self.widths, GAP)
     }
 
-    fn heading(&self) -> Vec<String> {
+    pub(super) fn heading(&self) -> Vec<String> {
         let mut names = Vec::new();
         if self.shows_time {
             names.push("TIME");
@@ -59,7 +62,7 @@ impl Table {
     }
 
     /// Returns a row's cells, in the same order as [`Self::heading`].
-    fn cells(&self, row: &Row, now: Timestamp) -> Vec<String> {
+    pub(super) fn cells(&self, row: &Row, now: Timestamp) -> Vec<String> {
         let mut cells = Vec::new();
         if self.shows_time {
             cells.push(now.strftime("%H:%M:%SZ").to_string());
@@ -75,7 +78,7 @@ impl Table {
         if self.live {
             cells.extend(live_cells(row.live.as_ref()));
         }
-        cells.extend([row.status.clone(), age(row.created, now)]);
+        cells.extend([row.status.clone(), age(now.duration_since(row.created))]);
         if self.wide {
             cells.extend([
                 or_dash(row.pod.as_deref()),
@@ -119,12 +122,19 @@ fn live_cells(live: Option<&Live>) -> [String; 3] {
     [connected, or_dash(live.state), ledger]
 }
 
+/// Counts the characters, except for those of colour codes.
 fn width(text: &str) -> usize {
-    text.chars().count()
+    anstream::adapter::strip_str(text)
+        .map(|part| part.chars().count())
+        .sum()
+}
+
+pub(crate) fn is_wider(table: &str, max_width: usize) -> bool {
+    table.lines().any(|line| width(line) > max_width)
 }
 
 /// Pads the cells into columns. `widths` holds the column widths of earlier output, and grows as needed.
-pub(crate) fn align_columns(lines: &[Vec<String>], widths: &mut Vec<usize>) -> String {
+pub(crate) fn align_columns(lines: &[Vec<String>], widths: &mut Vec<usize>, gap: usize) -> String {
     for line in lines {
         widths.resize(line.len(), 0);
         for (widest, cell) in widths.iter_mut().zip(line) {
@@ -136,7 +146,7 @@ pub(crate) fn align_columns(lines: &[Vec<String>], widths: &mut Vec<usize>) -> S
     for line in lines {
         let cells = line.iter().zip(&*widths);
         let padded: String = cells
-            .map(|(cell, widest)| format!("{cell}{}", " ".repeat(widest - width(cell) + GAP)))
+            .map(|(cell, widest)| format!("{cell}{}", " ".repeat(widest - width(cell) + gap)))
             .collect();
         text.push_str(padded.trim_end());
         text.push('\n');
@@ -145,8 +155,8 @@ pub(crate) fn align_columns(lines: &[Vec<String>], widths: &mut Vec<usize>) -> S
 }
 
 /// Formats an age in a single unit, like kubectl's `AGE` column.
-fn age(then: Timestamp, now: Timestamp) -> String {
-    let seconds = now.duration_since(then).as_secs().max(0);
+pub(crate) fn age(elapsed: SignedDuration) -> String {
+    let seconds = elapsed.as_secs().max(0);
     match seconds {
         0..120 => format!("{seconds}s"),
         120..7_200 => format!("{}m", seconds / 60),
@@ -174,6 +184,7 @@ mod tests {
             loaded: Some(4),
             up_to_date,
             pending_restart: None,
+            check: None,
             health: Health::Healthy,
             status: "Loaded".to_owned(),
             why: "its pod loaded all members of its group".to_owned(),
@@ -247,7 +258,7 @@ mod tests {
 
     #[test]
     fn age_uses_the_largest_unit_that_fits_twice() {
-        let age = |seconds| age(Timestamp::UNIX_EPOCH, Timestamp::from_second(seconds).unwrap());
+        let age = |seconds| age(SignedDuration::from_secs(seconds));
 
         assert_eq!(
             [0, 119, 120, 7_199, 7_200, 172_799, 172_800].map(age),

@@ -29,7 +29,7 @@ pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct ViewArgs {
     /// Show the validators of all namespaces
     #[arg(short = 'A', long)]
-    all_namespaces: bool,
+    pub(super) all_namespaces: bool,
     /// The operator's namespace, where it records restarts in progress. Default: the namespace recorded on the peer
     /// lists
     #[arg(long)]
@@ -153,6 +153,9 @@ impl ClusterView {
                 &self.caches.nodes(),
                 &unread_pvc_namespaces,
             );
+            if !self.can_list_slots || operator.unread_slots_namespace.is_some() {
+                stored::fill_in_without_slots(&mut plan, &operator.observed, &self.caches.nodes());
+            }
             plans.push((operator, plan));
         }
         plans

@@ -29,9 +29,10 @@ use crate::crd::RecoveryPlan;
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::durations::duration;
+use crate::util::terminal::Terminal;
 use crate::util::text::plain;
 use group::Group;
-use progress::{ChangePrinter, Progress, Row};
+use progress::{ChangePrinter, Progress, Row, StatePrinter};
 use timer::RecoveryTimer;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -176,7 +177,7 @@ impl RecoverArgs {
 
     /// Returns `true` if the user agrees to stop validators that may still be closing ledgers.
     fn confirm_stopping_voters(&self, rows: &[Row], out: &mut dyn Write) -> io::Result<bool> {
-        progress::show(rows, out)?;
+        state_printer().show(rows, out)?;
         let names: Vec<&str> = rows
             .iter()
             .filter(|row| row.may_close_ledgers())
@@ -221,7 +222,7 @@ impl RecoverArgs {
     async fn follow(&self, group: &Group<'_>, out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
         let mut timer = RecoveryTimer::new(self.timeout, Instant::now());
         let mut confirmed_hash = None;
-        let mut printer = ChangePrinter::default();
+        let mut printer = ChangePrinter::new(state_printer());
         let mut halt_grace_start = Instant::now();
 
         while !timer.has_expired(Instant::now()) {
@@ -254,7 +255,7 @@ impl RecoverArgs {
                     ExitCode::FAILURE
                 }
                 Progress::Refused => {
-                    progress::show(&rows, out)?;
+                    state_printer().show(&rows, out)?;
                     writeln!(
                         out,
                         "Refused. The validators stay stopped because of the archive or backup problem shown above: \
@@ -264,7 +265,7 @@ impl RecoverArgs {
                 }
                 // The confirmed plan has failed to end the halt. Before a confirmation, a halt is expected.
                 Progress::Halted if confirmed_hash.is_some() && halt_grace_start.elapsed() >= HALT_GRACE_PERIOD => {
-                    progress::show(&rows, out)?;
+                    state_printer().show(&rows, out)?;
                     ExitCode::FAILURE
                 }
                 // The status shows a confirmed plan as unconfirmed until the operator reacts, so ask only once per
@@ -296,9 +297,14 @@ impl RecoverArgs {
     }
 }
 
+fn state_printer() -> StatePrinter {
+    let merges_lines = Terminal::stdout().is_some();
+    StatePrinter { merges_lines }
+}
+
 /// Ends the command without a comparison. The exit code shows whether all active validators are voting normally.
 async fn leave_network_running(group: &Group<'_>, rows: &[Row], out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
-    progress::show(rows, out)?;
+    state_printer().show(rows, out)?;
     group.remove_requests(rows).await?;
     writeln!(
         out,

@@ -230,12 +230,29 @@ pub(super) fn needs_comparison(rows: &[Row]) -> bool {
     is_stuck || !has_voter
 }
 
-/// Prints the state of each validator.
-pub(super) fn show(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
-    for row in rows {
-        writeln!(out, "  {}: {}", row.name, row.describe_state())?;
+/// Prints the states of validators.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct StatePrinter {
+    /// Whether validators with equal states share a line, as they do on a terminal.
+    pub(super) merges_lines: bool,
+}
+
+impl StatePrinter {
+    pub(super) fn show<'a>(self, rows: impl IntoIterator<Item = &'a Row>, out: &mut dyn Write) -> io::Result<()> {
+        let mut lines: Vec<(Vec<&str>, &str)> = Vec::new();
+        for row in rows {
+            let state = row.describe_state();
+            match lines.iter_mut().find(|(_, other)| self.merges_lines && *other == state) {
+                Some((names, _)) => names.push(&row.name),
+                None => lines.push((vec![&row.name], state)),
+            }
+        }
+
+        for (names, state) in lines {
+            writeln!(out, "  {}: {state}", names.join(", "))?;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Prints a validator's state whenever it changes.
@@ -244,6 +261,7 @@ pub(super) fn show(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
 /// is being replaced briefly passes through states whose advice would mislead the user.
 #[derive(Debug, Default)]
 pub(super) struct ChangePrinter {
+    printer: StatePrinter,
     by_validator: BTreeMap<String, StateTracker>,
 }
 
@@ -256,8 +274,14 @@ struct StateTracker {
 }
 
 impl ChangePrinter {
+    pub(super) fn new(printer: StatePrinter) -> Self {
+        let by_validator = BTreeMap::new();
+        Self { printer, by_validator }
+    }
+
     /// Records the result of one poll, and prints the states that are due.
     pub(super) fn show(&mut self, rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
+        let mut due = Vec::new();
         for row in rows.iter().filter(|row| !row.is_suspended) {
             let tracker = self.by_validator.entry(row.name.clone()).or_default();
             let state = row.describe_state();
@@ -277,10 +301,10 @@ impl ChangePrinter {
 
             if is_due && tracker.last_printed != state {
                 tracker.last_printed = state.to_owned();
-                show(std::slice::from_ref(row), out)?;
+                due.push(row);
             }
         }
-        Ok(())
+        self.printer.show(due, out)
     }
 }
 
@@ -375,6 +399,21 @@ mod tests {
             String::from_utf8(out).unwrap(),
             "  a: it follows\n  a: it waits for c\n"
         );
+    }
+
+    #[test]
+    fn equal_states_share_a_line_only_on_a_terminal() {
+        let rows = ["a", "b"].map(|name| Row {
+            name: name.to_owned(),
+            ..voting_row(json!({}))
+        });
+
+        for (merges_lines, expected) in [(true, "  a, b: voting\n"), (false, "  a: voting\n  b: voting\n")] {
+            let mut out = Vec::new();
+            StatePrinter { merges_lines }.show(&rows, &mut out).unwrap();
+
+            assert_eq!(String::from_utf8(out).unwrap(), expected);
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! sufficient.
 
 mod report;
-mod stages;
+pub(super) mod stages;
 #[cfg(test)]
 mod stages_tests;
 mod user_managed;
@@ -31,6 +31,7 @@ use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::durations::duration;
 use crate::util::error_chain::on_one_line;
+use crate::util::terminal::Terminal;
 use report::Report;
 use stages::Namespace;
 
@@ -88,7 +89,14 @@ impl WaitArgs {
         let network_or_error = self.network.select(&components, &namespace, "StellarNode");
         if !user_managed_lists.is_empty() {
             let view = ClusterView::open(&client, &namespace).await?;
-            Box::pin(user_managed::wait(&view, &user_managed_lists, self.timeout, started_at, out)).await?;
+            Box::pin(user_managed::wait(
+                &view,
+                &user_managed_lists,
+                self.timeout,
+                started_at,
+                out,
+            ))
+            .await?;
 
             let group_has_no_stellar_nodes = self.network.group.is_some() && network_or_error.is_err();
             let namespace_has_no_stellar_nodes = objects.nodes.is_empty() && objects.unreadable.is_empty();
@@ -111,6 +119,10 @@ impl WaitArgs {
             let Some(blocker) = stages.iter().find_map(|stage| stage.blocker.as_ref()) else {
                 return Ok(ExitCode::SUCCESS);
             };
+            // The report has explained the blocker, so a terminal need not show it twice. A script may read only the error.
+            if has_timed_out && Terminal::stdout().is_some() && Terminal::detect(&io::stderr()).is_some() {
+                return Err(WaitError::Timeout("see above".to_owned()));
+            }
             if has_timed_out {
                 return Err(WaitError::Timeout(blocker.message.clone()));
             }
@@ -125,8 +137,8 @@ impl WaitArgs {
             sleep(POLL_INTERVAL).await;
             match read_namespace(client, namespace).await {
                 Err(WaitError::Api(error)) if started_at.elapsed() < self.timeout => {
- tracing::warn!("{}", on_one_line(&error));
-}
+                    tracing::warn!("{}", on_one_line(&error));
+                }
                 result => return result,
             }
         }

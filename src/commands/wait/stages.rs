@@ -88,7 +88,7 @@ impl Namespace {
     }
 }
 
-fn as_friendbot(deployment: &Deployment) -> Option<Component> {
+pub(in crate::commands) fn as_friendbot(deployment: &Deployment) -> Option<Component> {
     let pod_metadata = deployment.spec.as_ref()?.template.metadata.as_ref()?;
     Component::from_friendbot(&deployment.name_any(), pod_metadata.labels.as_ref()?)
 }
@@ -258,7 +258,7 @@ fn check_friendbot(deployment: &Deployment, pods: &[Pod]) -> Option<Blocker> {
 
     let pod = pods
         .iter()
-        .find(|pod| !pod.has_ended() && network::deployment_name(pod) == Some(name.as_str()));
+        .find(|pod| !pod.has_ended() && network::deployment_name(*pod) == Some(name.as_str()));
     if let Some(pod) = pod {
         if let Some(problem) = find_blocker(pod) {
             return Some(Blocker::fault(&name, &problem.message));
@@ -272,7 +272,7 @@ fn check_friendbot(deployment: &Deployment, pods: &[Pod]) -> Option<Blocker> {
 }
 
 /// Returns the reason why Kubernetes cannot create the Deployment's pods.
-fn replica_failure(deployment: &Deployment) -> Option<&str> {
+pub(in crate::commands) fn replica_failure(deployment: &Deployment) -> Option<&str> {
     let conditions = deployment.status.as_ref()?.conditions.as_ref()?;
     let failure = conditions
         .iter()

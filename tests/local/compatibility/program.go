@@ -31,9 +31,9 @@ var (
 	valuesNote     = regexp.MustCompile(`\[possible values: ([^]]+)]|^ {10}- ([\w-]+)(?::|$)`)
 )
 
-// commandLine reads the help of a subcommand, and of all below it.
+// commandLine reads the help of a subcommand, and of all below it. `help peers` has flags that `peers --help` omits.
 func commandLine(all facts, program string, path ...string) error {
-	text, err := output(program, append(slices.Clone(path), "--help")...)
+	text, err := output(program, append([]string{"help"}, path...)...)
 	if err != nil {
 		return err
 	}

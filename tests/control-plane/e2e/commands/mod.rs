@@ -11,4 +11,5 @@ mod peers_live;
 mod peers_rights;
 mod peers_settings;
 mod samples;
+mod status_command;
 mod wait_command;

@@ -1,0 +1,69 @@
+//! `stellar-operator status`: says whether a network is well, what the user should do, and what each node is doing.
+//!
+//! `read` fetches the objects and the pods' ledgers, `facts` reduces them to one record per node, `summary` decides the
+//! verdict, and `screen` lays it out. `watch` repeats these steps. The role `view` is sufficient for all but the ledger.
+
+mod facts;
+mod read;
+mod screen;
+mod summary;
+#[cfg(test)]
+mod summary_tests;
+mod watch;
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use super::network::{NetworkSelector, SelectionError};
+use super::peers::PeersCommandError;
+use crate::kubernetes::api::ApiError;
+use crate::run::connection::{Connection, ConnectionError};
+use crate::util::terminal::Terminal;
+use read::Reader;
+
+/// Arguments of `status`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    network: NetworkSelector,
+    /// Keep the screen up to date until Ctrl-C. In a pipe, print it again whenever a state changes
+    #[arg(short, long)]
+    watch: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StatusError {
+    #[error(transparent)]
+    Connection(#[from] ConnectionError),
+    #[error(transparent)]
+    View(#[from] PeersCommandError),
+    #[error(transparent)]
+    Network(#[from] SelectionError),
+    #[error("failed to list the namespace's pods and deployments")]
+    Api(#[from] ApiError),
+    #[error("failed to write the output")]
+    Output(#[from] io::Error),
+}
+
+impl StatusArgs {
+    pub(crate) async fn run(&self) -> Result<ExitCode, StatusError> {
+        let (client, namespace) = self.connection.open().await?;
+        let reader = Reader::open(&client, &namespace, &self.network).await?;
+        let summaries = reader.summaries().await?;
+
+        // This stream removes the colours for a pipe, and with NO_COLOR.
+        let mut out = anstream::stdout();
+        let result = if self.watch {
+            Box::pin(watch::run(reader, summaries, &mut out)).await
+        } else {
+            out.write_all(screen::render(&summaries, Terminal::stdout()).as_bytes())
+        };
+        match result {
+            // The reader of a pipe, such as `head`, has seen enough.
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
+            _ => Ok(ExitCode::SUCCESS),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! A node's row in the table of `status`.
+
+use jiff::Timestamp;
+
+use crate::commands::peers::table::age;
+use crate::commands::problems::Problem;
+use crate::commands::status::facts::{Kind, Node, Restart};
+use crate::controller::model::conditions::{Ready, Voting};
+use crate::controller::model::severity::Severity;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Row {
+    pub(crate) name: String,
+    pub(crate) state: &'static str,
+    /// Whether the node is up, or `None` if it is meant to be down.
+    pub(crate) is_up: Option<bool>,
+    pub(crate) age: String,
+    pub(crate) version: String,
+    pub(crate) note: String,
+}
+
+impl Row {
+    pub(super) fn new(node: &Node, now: Timestamp) -> Self {
+        let state = match (node.kind, node.is_up()) {
+            (_, false) if node.is_stopped => "stopped",
+            (Kind::Validator, true) => "voting",
+            (Kind::Validator, false) => "not voting",
+            (Kind::Watcher, true) => "watching",
+            (Kind::Watcher, false) => "not watching",
+            (Kind::Server(_), true) => "serving",
+            (Kind::Server(_), false) => "not serving",
+            (Kind::Unknown, _) => "unknown",
+        };
+
+        // If the ledger overrules readiness, the time of the pod's last change would be that of the opposite state.
+        let since = node.since.filter(|_| node.is_ready == node.is_up());
+        Self {
+            name: node.name.clone(),
+            state,
+            is_up: (node.is_up() || node.is_down()).then(|| node.is_up()),
+            age: since.map_or_else(|| "-".to_owned(), |since| age(now.duration_since(since))),
+            version: if node.version.is_empty() {
+                "-".to_owned()
+            } else {
+                node.version.clone()
+            },
+            note: note(node, now),
+        }
+    }
+}
+
+fn note(node: &Node, now: Timestamp) -> String {
+    let problem = node.problems().next();
+    let volume = node
+        .stored
+        .recovery
+        .as_ref()
+        .and_then(|recovery| recovery.volume.as_ref());
+    if let Some(volume) = volume.filter(|_| problem.is_some_and(|problem| problem.plan.is_some())) {
+        return match volume.number {
+            ..=1 => "volume empty".to_owned(),
+            number => format!("volume at {number}"),
+        };
+    }
+
+    // For a node that is down, these reasons only repeat the state.
+    let obvious: [&str; 2] = [Voting::PodNotReady.into(), Ready::PodsNotReady.into()];
+    let is_informative = |problem: &&Problem| node.is_up() || !obvious.contains(&problem.reason.as_str());
+    let note = match problem.filter(is_informative) {
+        Some(problem) if problem.severity == Severity::NeedsUser => &problem.reason,
+        _ if node.is_unseen => "NotSeen",
+        _ if node.is_ready && !node.is_up() => "no recent ledger",
+        _ if node.restart == Some(Restart::OnTrial) => "under observation",
+        _ if node.restart == Some(Restart::Running) && node.is_down() => "restarting",
+        Some(problem) => &problem.reason,
+        None if node.is_down() && node.is_starting(now) => "starting",
+        None if node.is_user_managed => "user-managed",
+        None => "",
+    };
+    note.to_owned()
+}
