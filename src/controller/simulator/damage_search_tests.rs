@@ -65,6 +65,27 @@ fn change_is_safe_after_any_damage() {
 }
 
 #[test]
+fn halt_releases_no_requested_restart_of_a_user_managed_node() {
+    let stages: [(Pause, &[Event]); 3] = [(Instant, &[Crash]), (Long, &[RequestRestart]), (Long, &[Partition])];
+
+    assert_eq!(
+        count_violations(&[Layout::ThreeStatefulSets, Layout::Mixed], &stages),
+        0
+    );
+}
+
+#[test]
+fn approval_ends_a_halt_in_which_a_change_has_had_no_chance_to_vote() {
+    let stages: [(Pause, &[Event]); 3] = [
+        (Instant, &[Crash, LoseLastMachine]),
+        (Long, &[Rotate(Good(2))]),
+        (Short, &[LoseConfig, KillPod]),
+    ];
+
+    assert_eq!(count_violations(&[Layout::ThreeNodes, Layout::FourNodes], &stages), 0);
+}
+
+#[test]
 #[ignore = "make simulation"]
 fn waiting_change_is_safe_when_another_validator_fails() {
     let stages: [(Pause, &[Event]); 3] = [

@@ -30,9 +30,21 @@ pub(crate) fn held_change<'a>(gate: &Gate<'a>, validator: &Validator) -> Option<
 
     let is_same_change = match pending_spec(gate, validator) {
         Some(hash) => entry.hash == hash,
-        None => validator.has_pending_change(),
+        None => has_pending_restart(gate, validator),
     };
     is_same_change.then_some(entry)
+}
+
+/// Returns `true` if the validator awaits a restart that the record can hold: any change of a StellarNode, or the user's
+/// request for a user-managed node. `risks_vote_or_bad_update` holds a protected pod's new template instead.
+pub(crate) fn has_pending_restart(gate: &Gate<'_>, validator: &Validator) -> bool {
+    let Some(node) = &gate.observed.roster.get(&validator.id).user_managed else {
+        return validator.has_pending_change();
+    };
+
+    let pod = validator.pod.as_ref();
+    let is_marked = pod.is_some_and(|pod| node.pod_to_replace.as_ref() == Some(&pod.uid));
+    (is_marked || node.stateful_set.requested_restart.is_some()) && !validator.is_outdated()
 }
 
 /// Returns the hash of the validator's new spec, if more than its peers and quorum set have changed.
@@ -60,7 +72,7 @@ pub(super) fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
             .filter(|entry| entry.group.namespace == group.id.namespace)
             .count();
         let entries = group
-            .nodes
+            .validators
             .iter()
             .filter_map(|validator| held_entry(gate, group, validator));
         held.extend(entries.take(MAX_ENTRIES.saturating_sub(used_entries)));
@@ -75,7 +87,7 @@ pub(super) fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
 fn held_entry(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> Option<HeldChange> {
     let spec_hash = pending_spec(gate, validator);
     let details = gate.observed.roster.get(&validator.id);
-    let is_request = validator.has_pending_change() && details.pending_update.is_none();
+    let is_request = has_pending_restart(gate, validator) && details.pending_update.is_none();
     #[cfg(test)]
     let is_request = is_request && !crate::controller::disabled_checks::Safeguard::HeldRequest.is_disabled();
     if spec_hash.is_none() && !is_request && !details.has_waiting_edit {
