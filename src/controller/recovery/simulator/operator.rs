@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use super::keys::Key;
 use super::oracle::GENESIS;
 use super::rpc::Rpc;
-use super::world::{Node, Operator, World};
+use super::world::{Instance, Node, Operator, World};
 use crate::controller::discovery::decide::{Plan, make_plan, pvc_namespaces};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::snapshot::{LastRestart, SlotLease};
@@ -172,14 +172,10 @@ impl World {
     /// Writes the node's template. A new `volume` name makes the next pod's volume unverified.
     fn update_template(&mut self, id: &NodeId, update: TemplateUpdate, volume: Option<&str>) {
         let desired = self.instances[index_of(&id.name)].desired_template();
-        let is_broken_elsewhere = self
-            .instances
-            .iter()
-            .filter_map(|other| other.node.as_ref())
-            .any(|other| {
-                let version = other.template.as_ref().map(|template| template.version);
-                version == Some(desired.version) && other.is_broken_by(desired.version)
-            });
+        let is_broken_elsewhere = self.instances.iter().filter_map(Instance::active_node).any(|other| {
+            let version = other.template.as_ref().map(|template| template.version);
+            version == Some(desired.version) && other.is_broken_by(desired.version)
+        });
         let Some(node) = self.begin_write(id) else { return };
 
         let template = node.template.as_mut().unwrap();

@@ -16,11 +16,13 @@ use std::fmt;
 
 use super::disturbance::Who;
 use super::keys::{Bits, KeySet};
+use super::operator::index_of;
 use super::oracle::GENESIS;
 use super::rpc::Rpc;
 use super::world::{Instance, Node, Operator, World};
 use crate::controller::model::ledger_condition::{LedgerReason, recover_command};
 use crate::controller::recovery::split::SAME_SET_HINT;
+use crate::controller::rollout::gate;
 use crate::controller::rollout::wait::REVERT_ADVICE;
 use crate::crd::RecoveryPhase;
 use crate::labels;
@@ -48,6 +50,7 @@ pub(super) enum Remedy {
     Repair,
     BringBack,
     ApproveFirstSet,
+    ContinueRollout,
     Recover,
     SuspendFollowers,
     GiveUpAHistory,
@@ -67,6 +70,7 @@ impl fmt::Display for Remedy {
             Self::Repair => "repair the machines, the network and the operator, and end the pause",
             Self::BringBack => "apply and resume all validators",
             Self::ApproveFirstSet => "approve the first quorum set",
+            Self::ContinueRollout => "continue the rollout without the stopped validator",
             Self::MoveArchives => "give the archives new paths",
             Self::ReadArchivesAgain => "delete the pods that could not read their archives",
             Self::Reset => "run reset",
@@ -312,8 +316,17 @@ impl World {
         } else if self.rpc.as_ref().is_some_and(Rpc::needs_reset) {
             Some(Remedy::Reset)
         } else {
-            None
+            self.rollout_approval().map(|_| Remedy::ContinueRollout)
         }
+    }
+
+    /// Returns the index of a validator whose status offers to continue a blocked rollout, and the hash to approve.
+    fn rollout_approval(&self) -> Option<(usize, String)> {
+        let mut holds = self.plan().rollout.holds.into_iter();
+        holds.find_map(|(node, hold)| match hold.remedy {
+            gate::Remedy::Approval(hash) => Some((index_of(&node.name), hash)),
+            _ => None,
+        })
     }
 
     pub(super) fn apply_remedy(&mut self, remedy: Remedy) {
@@ -355,6 +368,10 @@ impl World {
                         node.approved = Some(hash.to_owned());
                     }
                 }
+            }
+            Remedy::ContinueRollout => {
+                let (index, hash) = self.rollout_approval().unwrap();
+                self.instances[index].node.as_mut().unwrap().approved = Some(hash);
             }
             Remedy::Recover => self.run_recover(),
             Remedy::SuspendFollowers => self.recover_without(self.indices(Self::is_follower)),
