@@ -355,7 +355,7 @@ impl Cli {
                 Ok(Box::pin(args.run_on(Terminal::stdout(), &mut std::io::stdout().lock())).await?)
             }
             Command::Restart(args) => {
-                args.run(&mut wrapped_stdout()).await?;
+                args.run_on(Terminal::stdout(), &mut wrapped_stdout()).await?;
                 Ok(ExitCode::SUCCESS)
             }
             Command::Reset(args) => Ok(report_error(args.run(&mut wrapped_stdout()).await)),

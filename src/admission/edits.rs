@@ -125,7 +125,7 @@ impl<'a> PodReplacement<'a> {
         let Self { node, namespace, .. } = self;
         format!(
             "the restart of validator {node} is waiting for its turn, and the pod template gets this edit then. To \
-             follow the restart, run: stellar-operator peers --watch --namespace {namespace}"
+             follow the restart, run: stellar-operator status --watch --namespace {namespace}"
         )
     }
 

@@ -65,7 +65,7 @@ fn edits_accumulate_while_the_template_stays() {
     let (first, warnings) = admit(&operator(), "kubectl-rollout", &annotated(stored(), "a"), &stored());
     let (second, _) = admit(&operator(), "kubectl-patch", &annotated(first.clone(), "b"), &first);
 
-    assert!(warnings.contains("stellar-operator peers"), "{warnings}");
+    assert!(warnings.contains("stellar-operator status --watch"), "{warnings}");
     assert_eq!(second["spec"], stored()["spec"]);
     let annotations = &edited_template(&second).unwrap()["metadata"]["annotations"];
     assert_eq!([&annotations["a"], &annotations["b"]], ["now", "now"]);

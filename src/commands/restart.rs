@@ -16,6 +16,7 @@ use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::clock;
+use crate::util::terminal::Terminal;
 
 /// Arguments of `restart`.
 #[derive(Clone, Debug, clap::Args)]
@@ -58,6 +59,11 @@ fn display_name(name: &str) -> &str {
 impl RestartArgs {
     /// Requests a restart of each node, stopping at the first failure.
     pub async fn run(&self, out: &mut dyn Write) -> Result<(), RestartError> {
+        self.run_on(None, out).await
+    }
+
+    /// Like [`Self::run`], but on a terminal also says how to follow the restarts.
+    pub(crate) async fn run_on(&self, terminal: Option<Terminal>, out: &mut dyn Write) -> Result<(), RestartError> {
         let (client, namespace) = self.connection.open().await?;
         let stateful_sets = Api::namespaced(client.clone(), &namespace);
         let user_managed = list_user_managed(&stateful_sets).await?;
@@ -90,6 +96,10 @@ impl RestartArgs {
             }
         }
 
+        if terminal.is_some() && !names.is_empty() {
+            writeln!(out, "\nTo follow the restart, run:")?;
+            writeln!(out, "  stellar-operator status --watch --namespace {namespace}")?;
+        }
         Ok(())
     }
 }

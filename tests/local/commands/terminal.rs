@@ -59,6 +59,19 @@ async fn live_flag_warns_once_when_the_pods_are_forbidden() {
 }
 
 #[tokio::test]
+async fn restart_says_how_to_follow_it_only_on_a_terminal() {
+    let cluster = RecordedCluster::start("healthy").await;
+
+    let (_, on_terminal) = cluster.on_terminal("restart validator-1").await;
+    let piped = cluster.piped("restart validator-1").await;
+
+    let request = "stellarnode/validator-1 restarts once the operator assigns it a restart slot\n";
+    let hint = "\nTo follow the restart, run:\n  stellar-operator status --watch --namespace stellar\n";
+    assert_eq!(piped, request);
+    assert_eq!(on_terminal, format!("{request}{hint}"));
+}
+
+#[tokio::test]
 async fn recover_and_reset_fit_and_prompt() {
     let cluster = RecordedCluster::start("halt").await;
     let hold = json!({ "plan": "1", "ledger": { "number": 862, "hash": "ab" }, "needsReset": true });
