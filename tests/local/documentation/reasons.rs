@@ -67,8 +67,8 @@ fn documented_names(page: &str, heading: &str, column: usize) -> BTreeSet<String
 }
 
 #[test]
-fn documented_volume_and_release_problems_match_the_code() {
-    let documented = documented_names("docs/status.md", "## Volumes and releases", 1);
+fn documented_health_problems_match_the_code() {
+    let documented = documented_names("docs/status.md", "## Health problems", 1);
     let in_code = enum_variants("src/controller/model/problems.rs", "ProblemReason");
 
     assert_eq!(documented, in_code);
@@ -117,8 +117,8 @@ fn documented_events_match_the_code() {
     let in_code: BTreeSet<String> = EventReason::VARIANTS
         .iter()
         .map(|reason| reason.as_str().to_owned())
-        // `EventReason` is public and cannot gain variants, so it lacks this later reason.
-        .chain(["SeedExposed".to_owned()])
+        // `EventReason` is public and cannot gain variants, so it lacks these later reasons.
+        .chain(["SeedExposed", "WriteRefused"].map(str::to_owned))
         .collect();
 
     assert!(
