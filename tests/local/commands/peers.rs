@@ -31,8 +31,10 @@ async fn transcript(cluster: &RecordedCluster, program: &str) -> String {
 }
 
 #[tokio::test]
-async fn piped_output_is_that_of_8c9f1515_with_one_added_field() {
+async fn piped_output_is_that_of_8c9f1515_with_one_added_field_and_corrected_advice() {
     let added_field = Regex::new(r#" *"check": ".*",\n"#).unwrap();
+    // Behind a failed change, 8c9f1515 named only the slot, and no way out.
+    let corrected_advice = Regex::new(r"waiting for (\S+), which got a changed pod .*approve-restart=\w+").unwrap();
 
     for name in ["healthy", "rollout", "missing-image", "halt"] {
         let cluster = RecordedCluster::start(name).await;
@@ -45,6 +47,8 @@ async fn piped_output_is_that_of_8c9f1515_with_one_added_field() {
 
         let expected = std::fs::read_to_string(file).unwrap();
         let output = added_field.replace_all(&output, "");
+        assert_eq!(corrected_advice.is_match(&output), name == "missing-image", "{name}");
+        let output = corrected_advice.replace_all(&output, "$1 holds the restart slot");
         assert!(output == expected, "{name}:\n{output}");
     }
 }

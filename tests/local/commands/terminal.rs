@@ -9,8 +9,10 @@ use crate::recorded_cluster::{PROGRAM, RecordedCluster};
 
 const RECOVER: &str = "  stellar-operator recover --namespace stellar\n";
 
+/// Only a command to copy may be longer, because it is never broken across lines.
 fn assert_fits(output: &str, what: &str) {
-    let fits = |line: &str| line.chars().count() <= 80;
+    let is_approval = |line: &str| line.starts_with("    kubectl annotate ") && line.contains("approve-restart=");
+    let fits = |line: &str| line.chars().count() <= 80 || is_approval(line);
     assert!(output.lines().all(fits), "{what}:\n{output}");
 }
 
