@@ -113,11 +113,9 @@ async fn frozen_database_restarts_no_horizon_with_a_read_replica() {
     let network = network_with_servers().await;
     let url = network.kubectl("exec deployment/horizon -c horizon -- printenv DATABASE_URL");
     let (_, address) = url.trim().split_once("://").unwrap();
-    let env = json!([{ "name": "RO_DATABASE_URL", "value": format!("postgres://{address}") }]);
-    network.kubectl(&format!(
-        "patch stellarnode horizon --type merge -p {}",
-        json!({ "spec": { "env": env } })
-    ));
+    let variable = json!({ "name": "RO_DATABASE_URL", "value": format!("postgres://{address}") });
+    let patch = json!([{ "op": "add", "path": "/spec/env/-", "value": variable }]);
+    network.kubectl(&format!("patch stellarnode horizon --type json -p {patch}"));
     sleep(Duration::from_secs(10)).await;
     network.kubectl("rollout status deployment/horizon --timeout=5m");
     sleep(Duration::from_secs(30)).await;
