@@ -39,14 +39,13 @@ async fn recovery_spreads_no_crashing_change() {
     assert_eq!(templates_with(&network, COMMAND), ["validator-1"]);
 
     network.kubectl("delete pvc/data-validator-2-0 pod/validator-2-0");
-    network.wait_for_condition("validator-3", "Ready", "PodNotReady").await;
+    network
+        .wait_for_condition("validator-3", "Ledger", "validator-1 got a changed pod template")
+        .await;
     sleep(2 * OBSERVATION).await;
 
     let (_, status) = network.run("peers");
     assert_eq!(templates_with(&network, COMMAND), ["validator-1"], "{status}");
-    network
-        .wait_for_condition("validator-3", "Ledger", "validator-1 got a changed pod template")
-        .await;
 
     patch_all(&nodes, &json!({ "probes": null }));
     wait_for_rollout(&nodes, 4, &BTreeMap::new()).await;
