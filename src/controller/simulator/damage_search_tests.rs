@@ -83,6 +83,9 @@ fn approval_ends_a_halt_in_which_a_change_has_had_no_chance_to_vote() {
     ];
 
     assert_eq!(count_violations(&[Layout::ThreeNodes, Layout::FourNodes], &stages), 0);
+
+    let stages: [(Pause, &[Event]); 2] = [(Instant, &[Upgrade(Good(2))]), (Short, &[LoseConfig])];
+    assert_eq!(count_violations(&[Layout::ThreeNodes], &stages), 0);
 }
 
 #[test]

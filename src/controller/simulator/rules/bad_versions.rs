@@ -31,6 +31,9 @@ pub(super) struct Victim {
 impl World {
     /// Checks and records that the pod's replacement will run the version `next`.
     pub(super) fn check_version(&mut self, pod: &NodeId, next: Version) {
+        if self.hosts[pod].last_run.as_ref().is_some_and(|run| run.version != next) {
+            self.tally.unproven.insert(pod.clone(), next);
+        }
         if next.is_good() {
             self.tally.victims.remove(pod);
             return;

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::{Excuse, LastRun};
 use crate::controller::simulator::consensus::KeySet;
 use crate::controller::simulator::damage::StartFault;
-use crate::controller::simulator::kubelet::{Process, Program};
+use crate::controller::simulator::kubelet::Process;
 use crate::controller::simulator::world::{INITIAL_VERSION, NEIGHBOUR, PRIVATE, Version, World, time};
 use crate::peers::NodeId;
 
@@ -76,6 +76,12 @@ impl World {
             return Some(Excuse::WaitedBeforeOutage);
         }
 
+        // A released change still waits until the validators that got a change before it have voted.
+        let is_released = run.waiting_version == Some(desired_version) && desired_version != INITIAL_VERSION;
+        if is_released && self.tally.unproven.keys().any(|other| other != pod) {
+            return Some(Excuse::FailedElsewhere);
+        }
+
         self.excuse_from_other_validator(pod, desired_version)
     }
 
@@ -105,26 +111,7 @@ impl World {
                 return Some(Excuse::FailedElsewhere);
             }
         }
-
-        let is_unproven = self.manifests.iter().any(|other| {
-            let other_pod = other.pod(0);
-            other_pod != *pod && self.has_not_voted_with_new_template(&other.id, &other_pod)
-        });
-        (is_unproven && !is_revert).then_some(Excuse::FailedElsewhere)
-    }
-
-    /// Returns `true` if the operator has given the StatefulSet a version with which its pod has yet to vote.
-    fn has_not_voted_with_new_template(&self, stateful_set: &NodeId, pod: &NodeId) -> bool {
-        let Some((stored, host)) = self.api.sets.get(stateful_set).zip(self.hosts.get(pod)) else {
-            return false;
-        };
-        let Some((run, restarted_at)) = host.last_run.as_ref().zip(host.restarts.last()) else {
-            return false;
-        };
-
-        let version = Program::from_metadata(&stored["spec"]["template"]["metadata"]).version;
-        let last_vote = self.consensus.last_votes.get(&run.key);
-        version != INITIAL_VERSION && last_vote.is_none_or(|voted_at| voted_at <= restarted_at)
+        None
     }
 
     /// R17: once a voter has failed to start with its old template, no other voter restarts with that template.
