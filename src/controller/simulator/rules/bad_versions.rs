@@ -5,7 +5,7 @@
 
 use super::{Excuse, LastRun};
 use crate::controller::model::options::QuorumGuard;
-use crate::controller::simulator::consensus::{Key, KeySet};
+use crate::controller::simulator::consensus::{Key, KeySet, QuorumModel};
 use crate::controller::simulator::kubelet::Process;
 use crate::controller::simulator::world::{PRIVATE, Version, World};
 use crate::labels;
@@ -109,10 +109,22 @@ impl World {
             let stopping = KeySet::single(run.key);
             let present = self.able_keys().union(stopping);
             let (no_keys, allowed_lag) = (KeySet::default(), 0);
-            self.excuse_for_broken_set(&run.quorum_set, stopping, present, no_keys, no_keys, allowed_lag)
+            let set = self.set_of_all_others(run.key).unwrap_or(&run.quorum_set);
+            self.excuse_for_broken_set(set, stopping, present, no_keys, no_keys, allowed_lag)
         };
         self.require(excuse.is_some(), "R17: a waiting change makes the halt last", pod);
         self.tally.excused.extend(excuse);
+    }
+
+    /// Returns the quorum set that all other working validators share. It may be newer than the last set of `key`.
+    fn set_of_all_others(&self, key: Key) -> Option<&QuorumModel> {
+        let others = self
+            .processes
+            .values()
+            .filter(|other| other.key != key && other.can_vote());
+        let mut sets = others.filter_map(|other| other.quorum_set.as_deref());
+        sets.next()
+            .filter(|first| first.keys().contains(key) && sets.all(|set| set == *first))
     }
 
     /// Returns `true` if the network can spare the validator of `run`. A public network always can.
