@@ -209,7 +209,7 @@ fn status_offers_approval_while_the_failed_validator_holds_its_slot() {
     world.hang_core(1);
     world.apply_event(Event::Cordon);
 
-    let message = world.assert_held_by("failed change");
+    let message = world.assert_held_by("stalled slot");
     assert!(message.contains("revert"), "{message}");
     assert!(message.contains("approve-restart"), "{message}");
 }

@@ -3,13 +3,12 @@
 //! The slot's *holder* normally keeps the slot until its pod works, so a fix that needed a new slot could wait forever.
 //! The slot is *renewed* instead, to apply a changed template or to reconnect the pod.
 //!
-//! A renewal skips the gate's quorum checks, because the holder contributes no vote that a restart could take away. The
-//! restart must still have no wait of its own, such as for the user's approval.
+//! The holder has no vote to lose, so most of the gate's checks pass. The restart must also have no wait of its own, such
+//! as for the user's approval.
 
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator, Workload};
 use crate::controller::model::times::{is_past, later};
-use crate::controller::rollout::gate::{FAILED_CHANGE_CHECK, HELD_CHANGE_CHECK};
 use crate::controller::rollout::needs::Need;
 use crate::controller::rollout::progress::is_replaced;
 
@@ -20,6 +19,7 @@ impl<'a> Planner<'a, '_> {
         slot: &Slot,
         validator: &Validator,
         workload: &Workload,
+        all_slots: &[Slot],
     ) -> Option<&'a Need> {
         let pod = validator.pod.as_ref();
         let voting_since = pod.and_then(|pod| pod.voting_since);
@@ -27,7 +27,7 @@ impl<'a> Planner<'a, '_> {
         // If the new pod does not vote, or its votes reach nobody, a reverted or corrected template reuses the slot.
         if (voting_since.is_none() || self.are_votes_missing(validator))
             && let Some(need) = self.need_without_wait(validator, Cause::SpecChanged)
-            && self.may_renew_for_template(slot, validator, need)
+            && self.may_renew_for_template(slot, validator, need, all_slots)
         {
             return Some(need);
         }
@@ -47,15 +47,13 @@ impl<'a> Planner<'a, '_> {
 
     /// Returns `true` if the changed template may be a fix for the holder's pod, and so may be applied in the same
     /// slot.
-    fn may_renew_for_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
+    fn may_renew_for_template(&mut self, slot: &Slot, holder: &Validator, need: &Need, all_slots: &[Slot]) -> bool {
         if self.is_expected_to_vote_soon(slot) {
             return false;
         }
 
-        // Two of the gate's checks still apply, because they identify changes that are not a fix. A *failed* change has
-        // already broken another validator (rule R18). A *held* change was already waiting when the holder stopped.
-        let checks = [FAILED_CHANGE_CHECK, HELD_CHANGE_CHECK];
-        if let Some(hold) = self.gate.check_only(&checks, holder, need, self.network) {
+        // A renewed slot that the gate then refused would be given back, although its holder is still down.
+        if let Some(hold) = self.check_holder(slot, holder, need, all_slots) {
             self.report_hold(holder, hold);
             return false;
         }
