@@ -17,14 +17,14 @@ spec:
     spec:
       initContainers:
         - name: core-init
-          image: stellar/stellar-core:27.1.0
+          image: stellar/stellar-core:27.1.0-3365.3589a696b.jammy
           command: [sh, -c, test -e /var/lib/stellar/stellar.db || stellar-core new-db --conf /config/stellar-core.cfg]
           volumeMounts:
             - { name: config, mountPath: /config }
             - { name: ledger, mountPath: /var/lib/stellar }
       containers:
         - name: core
-          image: stellar/stellar-core:27.1.0
+          image: stellar/stellar-core:27.1.0-3365.3589a696b.jammy
           args: [run, --conf, /config/stellar-core.cfg, --console]
           ports:
             - { name: core, containerPort: 11626 }

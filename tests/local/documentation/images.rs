@@ -77,3 +77,19 @@ fn image_references_in_pages_and_samples_use_a_listed_tag() {
         }
     }
 }
+
+/// Real nodes have no registry, and load only the image of the samples.
+#[test]
+fn stateful_set_of_the_tests_uses_the_image_of_private_networks() {
+    let images = images();
+    let tag = images["private"]["core"]["tag"].as_str().expect("a tag");
+
+    let text = read("tests/data/own-statefulset.yaml");
+
+    let references = text.matches("stellar/stellar-core:").count();
+    assert_eq!(
+        text.matches(&format!("stellar/stellar-core:{tag}\n")).count(),
+        references
+    );
+    assert_ne!(references, 0);
+}
