@@ -1,7 +1,7 @@
 //! Identifies pod templates, to tell whether a validator needs a new one.
 //!
 //! A template's *identity* is the hash of the spec that it was built from. If the user requested a restart, a digest of
-//! that request is appended, and then the ID of another program's last [edit](template_edit):
+//! that request is appended, and then the ID of another program's last edit:
 //! `<spec hash>.<restart digest>.edit-<ID>`. When the stored identity differs from the desired one, or the template has
 //! [drifted](Drift), discovery applies a new template in the validator's restart slot.
 //!
