@@ -415,6 +415,11 @@ pub fn headless_service_name(node: &str) -> String {
     format!("{node}-headless")
 }
 
+/// Name of the Service through which partners reach a validator. `init` writes it.
+pub(crate) fn partners_service_name(node: &str) -> String {
+    format!("{node}-partners")
+}
+
 /// Name of the only pod of a validator, or of another StatefulSet: a StatefulSet numbers its pods from 0.
 pub fn pod_name(stateful_set: &str) -> String {
     format!("{stateful_set}-0")

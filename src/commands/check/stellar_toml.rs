@@ -166,8 +166,9 @@ impl Party {
         for (field, port) in [("HOST", entry.peer_port()), ("HISTORY", archive_port)] {
             if let Some(port) = port.filter(|port| !ports.contains(&u64::from(*port))) {
                 warnings.push(format!(
-                    "VALIDATORS: {field} of {name} has the port {port}, which the Service {name}-partners lacks: \
-                     correct it, and tell those who trust you"
+                    "VALIDATORS: {field} of {name} has the port {port}, which the Service {} lacks: correct it, and \
+                     tell those who trust you",
+                    labels::partners_service_name(name)
                 ));
             }
         }
@@ -177,11 +178,9 @@ impl Party {
 
 /// Returns the ports of the Service that `init` wrote for the validator's partners, if the input has it.
 fn partner_ports(validator: &SourceObject<'_>, objects: &Objects<'_>) -> Option<Vec<u64>> {
-    let service = objects.all.iter().find(|source| {
-        source.kind() == "Service"
-            && source.name().strip_suffix("-partners") == Some(validator.name())
-            && source.namespace() == validator.namespace()
-    })?;
+    let name = labels::partners_service_name(validator.name());
+    let namesakes = objects.by_name.in_namespace(&name, validator.namespace());
+    let service = namesakes.iter().find(|source| source.kind() == "Service")?;
     let ports = service.object["spec"]["ports"].as_array()?;
     Some(ports.iter().filter_map(|port| port["port"].as_u64()).collect())
 }

@@ -62,7 +62,7 @@ impl OwnValidator {
     }
 
     fn service_name(&self) -> String {
-        format!("{}-partners", self.name)
+        labels::partners_service_name(&self.name)
     }
 
     /// Returns a `[[VALIDATORS]]` entry with the default addresses.
