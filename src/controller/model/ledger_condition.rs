@@ -11,9 +11,6 @@ use crate::util::text::plain;
 /// The type of the condition.
 pub(crate) const CONDITION: &str = "Ledger";
 
-/// Precedes the plan's hash in a message. It must not change: older `recover` commands (format 3) search for it.
-const PLAN_HASH_PREFIX: &str = " Plan: ";
-
 /// The reasons of the condition. `docs/recovery.md` explains each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 pub(crate) enum LedgerReason {
@@ -71,14 +68,6 @@ impl LedgerCondition {
             reason,
             message: plain(message),
         }
-    }
-
-    /// Creates the condition for a plan that the user must confirm by its `hash`.
-    pub(crate) fn needs_confirmation(message: &str, hash: &str) -> Self {
-        Self::new(
-            LedgerReason::NeedsConfirmation,
-            &format!("{message}{PLAN_HASH_PREFIX}{hash}"),
-        )
     }
 
     /// Parses the condition from the node's status. Returns `None` if it is absent or has an unknown reason.

@@ -1,8 +1,6 @@
 //! Describes a plan for recovering a halted network to the user who has to confirm it.
 //!
 //! The `Ledger` condition and the `stellar-operator recover` command share this text, so that they always agree.
-//! Older releases of `recover` split that condition's message at the first ". " and at "To confirm" (see
-//! `recovery::conditions::for_plan`). So a role must not contain ". ", and no text here may contain "To confirm".
 
 use crate::crd::{RecoveryPlan, RecoveryRole};
 

@@ -21,8 +21,6 @@ use crate::labels;
 const HALT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Describes the contents of the validator's volume. Most condition messages begin with this.
-///
-/// The text must not contain the separators that older releases parse: see [`for_plan`].
 pub(super) fn describe_volume(participant: &Participant<'_>) -> String {
     match participant.ledger_to_compare() {
         Some(ledger) if ledger.is_genesis() => "the validator's volume is empty".to_owned(),
@@ -35,10 +33,6 @@ pub(super) fn describe_volume(participant: &Participant<'_>) -> String {
 }
 
 /// Returns the condition that presents a recovery plan for one validator.
-///
-/// Older releases of `stellar-operator recover` split this message at its first `". "`, at `" To confirm: "` and at
-/// `" Plan: "`, which precedes the hash. The wording may change, but those separators must not. The text between the
-/// first two is shown as the plan's risks, and if there is none, the command promises that no ledger is lost.
 pub(super) fn for_plan(
     group: &RecoveryGroup<'_>,
     participant: &Participant<'_>,
@@ -68,7 +62,8 @@ pub(super) fn for_plan(
         .iter()
         .flat_map(|risk| [" ", risk])
         .collect();
-    LedgerCondition::needs_confirmation(&format!("{step}.{risks} To confirm: {command}."), &plan.hash)
+    let message = format!("{step}.{risks} To confirm: {command}. Plan: {}", plan.hash);
+    LedgerCondition::new(LedgerReason::NeedsConfirmation, &message)
 }
 
 /// Returns the message for a fork at ledger `number`. `other` names the validators that have a different hash.
