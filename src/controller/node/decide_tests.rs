@@ -276,3 +276,26 @@ fn scaling_write_carries_uid_and_resource_version_of_stored_object() {
     assert_eq!(version, "5");
     assert_eq!(object["metadata"]["uid"], "object");
 }
+
+#[test]
+fn unbound_pvc_degrades_only_a_node_that_waits_for_it_and_wants_another_class() {
+    let spec = |class: &str, suspended: bool| json!({ "spec": { "suspended": suspended, "storage": { "size": "10Gi", "storageClass": class } } });
+    let bound = json!({ "spec": { "volumeName": "volume" } });
+
+    for (case, spec_changes, pvc_changes, is_stopped_by_recovery, is_degraded) in [
+        ("another class", spec("fast", false), json!({}), false, true),
+        ("the same class", spec("typo", false), json!({}), false, false),
+        ("bound", spec("fast", false), bound, false, false),
+        ("suspended", spec("fast", true), json!({}), false, false),
+        ("stopped by a recovery", spec("fast", false), json!({}), true, false),
+    ] {
+        let mut stored = reconciled_objects(&validator(&spec("typo", false)));
+        patch_stored(&mut stored.stateful_set, &json!({ "status": { "readyReplicas": 0 } }));
+        patch_stored(&mut stored.claim, &pvc_changes);
+        stored.is_stopped_by_recovery = is_stopped_by_recovery;
+
+        let reasons = reasons_of(&decision_for(&validator(&spec_changes), &stored));
+
+        assert_eq!(reasons.contains(&"Refused"), is_degraded, "{case}: {reasons:?}");
+    }
+}

@@ -31,3 +31,34 @@ pub(super) fn hold(snapshot: &Snapshot, validator: &Validator) -> Option<Hold> {
         veto: None,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::samples::{at, list_id, member, pod_mut, snapshot};
+
+    #[test]
+    fn restart_waits_for_a_neighbour_that_may_hold_the_slot() {
+        type Change = fn(&mut Validator);
+        let cases: [(&str, Option<i64>, Change, bool); 5] = [
+            ("has voted for long", Some(800), |_| {}, false),
+            ("has just begun to vote", Some(990), |_| {}, true),
+            ("is down", None, |_| {}, true),
+            ("is suspended", None, |other| other.suspended = true, false),
+            ("is on another list", None, |other| other.list = list_id("x"), false),
+        ];
+
+        for (case, voting_since, change, is_held) in cases {
+            // The validator's own state does not count.
+            let mut own = member("own", "10.0.0.1");
+            pod_mut(&mut own).voting_since = None;
+            let mut other = member("other", "10.0.0.2");
+            pod_mut(&mut other).voting_since = voting_since.map(at);
+            change(&mut other);
+            let mut snapshot = snapshot(vec![own.clone(), other]);
+            snapshot.now = at(1000);
+
+            assert_eq!(hold(&snapshot, &own).is_some(), is_held, "the other validator {case}");
+        }
+    }
+}
