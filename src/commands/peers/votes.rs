@@ -36,7 +36,7 @@ pub(crate) async fn poll(client: &Client, observed: &Observed) -> Reports {
     let mut requests = Vec::new();
     for validator in validators {
         // A validator that has never voted may simply not be connected yet.
-        let can_report = (validator.is_voting() || has_voted(validator)) && validator.runs_sidecar();
+        let can_report = (validator.is_voting() || validator.has_voted_since_joining()) && validator.runs_sidecar();
         let path = if validator.is_voting() {
             quorum_report::PATH
         } else {
@@ -55,15 +55,6 @@ pub(crate) async fn poll(client: &Client, observed: &Observed) -> Reports {
     let responses = stream::iter(requests).buffer_unordered(MAX_CONCURRENT_REQUESTS);
     let responses: Vec<_> = responses.take_until(sleep(POLL_TIMEOUT)).collect().await;
     responses.into_iter().flatten().collect()
-}
-
-/// Returns `true` if the validator has voted since it joined its group.
-pub(crate) fn has_voted(validator: &Validator) -> bool {
-    let record = validator
-        .workload
-        .as_ref()
-        .and_then(|workload| workload.member.as_ref());
-    record.is_some_and(|record| !record.never_voted)
 }
 
 fn public_key(validator: &Validator) -> Option<&str> {
@@ -97,6 +88,24 @@ impl Quorum<'_> {
     }
 }
 
+/// Whether any validator here receives the votes of one outside validator. A field is `None` without a report.
+#[derive(Default)]
+struct Hearing {
+    by_voters: Option<bool>,
+    by_others: Option<bool>,
+}
+
+impl Hearing {
+    fn record(&mut self, reporter: &Validator, is_heard: bool) {
+        let heard = if reporter.is_voting() {
+            &mut self.by_voters
+        } else {
+            &mut self.by_others
+        };
+        *heard.get_or_insert(false) |= is_heard;
+    }
+}
+
 impl<'a> Votes<'a> {
     pub(crate) fn new(observed: &'a Observed, network: &Network, reports: &'a Reports) -> Self {
         let validators = observed.snapshot.validators.iter().map(|validator| &**validator);
@@ -119,19 +128,20 @@ impl<'a> Votes<'a> {
             }
         }
 
-        // A validator that does not vote may itself be cut off, so it speaks only for the keys that no voter reports on.
-        let mut evidence: BTreeMap<&str, Option<(bool, bool)>> = BTreeMap::new();
+        let mut hearings: BTreeMap<&str, Hearing> = BTreeMap::new();
         for (validator, set, report) in &sets {
             for key in set.keys().into_iter().filter(|key| !local.contains_key(key)) {
-                let claim = report.map(|report| (validator.is_voting(), !report.missing.contains(key)));
-                let best = evidence.entry(key).or_default();
-                *best = claim.max(*best);
+                let hearing = hearings.entry(key).or_default();
+                if let Some(report) = report {
+                    hearing.record(validator, !report.missing.contains(key));
+                }
             }
         }
 
         let mut votes = Self::default();
-        for (key, claim) in evidence {
-            votes.outside.insert(key, claim.map(|(_, is_heard)| is_heard));
+        for (key, hearing) in hearings {
+            // A validator that does not vote may itself be cut off, so its report counts only if no voter has one.
+            votes.outside.insert(key, hearing.by_voters.or(hearing.by_others));
         }
         let local_keys = local.keys().copied().collect();
         votes.has_quorum_outside = sets.iter().any(|(_, set, _)| !set.is_blocked_by(&local_keys));

@@ -282,6 +282,12 @@ impl Validator {
             .is_some_and(|pod| !pod.deleting && pod.voting_since.is_some())
     }
 
+    /// Returns `true` if the StatefulSet records a vote since the validator joined its group. A suspension clears that.
+    pub(crate) fn has_voted_since_joining(&self) -> bool {
+        let record = self.workload.as_ref().and_then(|workload| workload.member.as_ref());
+        record.is_some_and(|record| !record.never_voted)
+    }
+
     /// Returns when the validator stopped voting, or `None` if it is voting or no such time has been recorded yet.
     pub(crate) fn stopped_at(&self) -> Option<Timestamp> {
         let not_voting_since = self.pod.as_ref().and_then(|pod| pod.silent_since);

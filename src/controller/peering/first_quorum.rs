@@ -15,7 +15,7 @@ use jiff::Timestamp;
 
 use super::approval;
 use super::groups::Group;
-use super::tally::{has_voted_since_joining, is_staying, recorded_set};
+use super::tally::{is_staying, recorded_set};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
@@ -157,7 +157,7 @@ fn has_earlier_pod(snapshot: &Snapshot, group: &Group<'_>) -> bool {
         || group.validators.iter().any(|validator| {
             // A new network's stellar-core cannot start before its first set exists.
             let has_started = validator.pod.as_ref().is_some_and(|pod| pod.started.is_some());
-            has_started || validator.is_voting() || has_voted_since_joining(validator)
+            has_started || validator.is_voting() || validator.has_voted_since_joining()
         })
 }
 
@@ -166,7 +166,7 @@ fn initial_members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
     let established: Vec<&Validator> = staying
         .iter()
         .copied()
-        .filter(|validator| validator.is_voting() || has_voted_since_joining(validator))
+        .filter(|validator| validator.is_voting() || validator.has_voted_since_joining())
         .collect();
     if established.is_empty() {
         staying.to_vec()

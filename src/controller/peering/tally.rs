@@ -100,15 +100,6 @@ pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus)
     pod_matches_template && pod_has_set && needs_new_template
 }
 
-/// Returns `true` if the validator's StatefulSet records that it has voted since it joined the group.
-pub(super) fn has_voted_since_joining(validator: &Validator) -> bool {
-    let record = validator
-        .workload
-        .as_ref()
-        .and_then(|workload| workload.member.as_ref());
-    record.is_some_and(|record| !record.never_voted)
-}
-
 /// Returns `true` if the validator remains in its group. A suspended one does not, as it will not return by itself.
 pub(crate) fn is_staying(validator: &Validator) -> bool {
     !validator.suspended && !validator.deleting

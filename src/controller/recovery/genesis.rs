@@ -78,7 +78,7 @@ fn has_no_ephemeral_history(participant: &Participant<'_>) -> bool {
         return has_empty_volume(participant);
     }
 
-    let runs_with_ledgers = participant.is_running() && participant.has_voted_since_resume();
+    let runs_with_ledgers = participant.is_running() && participant.validator.has_voted_since_joining();
     !runs_with_ledgers
 }
 

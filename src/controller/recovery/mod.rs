@@ -203,7 +203,7 @@ fn has_recovery_state(validator: &Validator) -> bool {
     let uses_start_permits = volume.start.is_some();
     let is_in_recovery = volume.comparison_request.is_some() || volume.recovery_status.is_some();
     // The status must record that this validator had a ledger, or the network could later restart from genesis.
-    let was_suspended_after_voting = validator.suspended && Participant::new(validator).has_voted_since_resume();
+    let was_suspended_after_voting = validator.suspended && validator.has_voted_since_joining();
     let has_reported_ledger = polled.last_ledger.is_some();
 
     has_generated_set || uses_start_permits || is_in_recovery || was_suspended_after_voting || has_reported_ledger

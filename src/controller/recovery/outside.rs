@@ -235,7 +235,7 @@ pub(super) fn report_missing_quorum(group: &RecoveryGroup<'_>, outside: &Outside
 
     // Validators that have never voted prove nothing, because the others may not trust them yet.
     let has_stopped_voting = |participant: &Participant<'_>| {
-        participant.has_voted_since_resume()
+        participant.validator.has_voted_since_joining()
             && participant.startup_ledger().is_none()
             && !participant.may_close_ledgers()
     };

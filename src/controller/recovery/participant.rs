@@ -361,19 +361,12 @@ impl<'a> Participant<'a> {
         self.is_comparison_requested() && started_without_inspection && Clause::RequestShowsRollback.applies()
     }
 
-    /// Returns `true` if the StatefulSet records that the validator has voted. Suspending it clears that record.
-    pub(super) fn has_voted_since_resume(&self) -> bool {
-        let workload = self.validator.workload.as_ref();
-        let record = workload.and_then(|workload| workload.member.as_ref());
-        record.is_some_and(|record| !record.never_voted)
-    }
-
     /// Returns `true` if the StatefulSet records a vote, or the status records that the validator has had ledgers.
     ///
     /// The status survives a suspension. Besides votes, it counts ledgers on the volume, in an archive or in a backup.
     pub(super) fn has_recorded_history(&self) -> bool {
         let is_stored = self.stored_status().is_some_and(|stored| stored.has_voted);
-        self.has_voted_since_resume() || (is_stored && Clause::StatusRemembersVotes.applies())
+        self.validator.has_voted_since_joining() || (is_stored && Clause::StatusRemembersVotes.applies())
     }
 
     /// Returns `true` if the user has changed the written quorum set since the validator last voted.

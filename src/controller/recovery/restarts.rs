@@ -110,7 +110,7 @@ fn delay_unsafe_restarts(
 ) {
     // A suspension empties an ephemeral volume, so only votes since the last resume show that there is data to lose.
     let would_lose_needed_data = participant.is_ephemeral()
-        && participant.has_voted_since_resume()
+        && participant.validator.has_voted_since_joining()
         && participant.is_running()
         && is_indispensable(group, participant.validator);
 

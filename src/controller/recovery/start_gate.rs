@@ -272,7 +272,7 @@ fn has_trusted_legacy_volume(participant: &Participant<'_>) -> bool {
 
     !report.is_marked
         && report.ledger.is_some_and(|ledger| !ledger.is_genesis())
-        && participant.has_voted_since_resume()
+        && participant.validator.has_voted_since_joining()
         && !participant.is_comparison_requested()
         && participant.start.is_some_and(|start| !start.is_for_inspection())
 }

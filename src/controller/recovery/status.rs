@@ -74,7 +74,7 @@ fn must_remember_history(participant: &Participant<'_>) -> bool {
         return false;
     }
 
-    let was_stopped_after_voting = !participant.is_active() && participant.has_voted_since_resume();
+    let was_stopped_after_voting = !participant.is_active() && participant.validator.has_voted_since_joining();
     let volume_has_ledgers = participant.startup_ledger().is_some_and(|ledger| !ledger.is_genesis());
     let archive_has_ledgers = participant.archives().checkpoint > 0;
     let backup_has_ledgers = participant.backup().and_then(BackupContents::ledger).is_some();

@@ -5,7 +5,6 @@ use kube::ResourceExt as _;
 
 use super::{Kind, Node, Objects, Restart, pods};
 use crate::commands::network::{Component, Role};
-use crate::commands::peers::votes::has_voted;
 use crate::commands::problems::{PendingPlan, Problem};
 use crate::controller::cached_node::CachedNode;
 use crate::controller::model::conditions::{ConditionType, PeersReady, Progressing, Reconciling, UpdatePending};
@@ -45,7 +44,8 @@ pub(super) fn read(objects: &Objects<'_>, cached: &CachedNode, node: &StellarNod
     let status = node.status.clone().unwrap_or_default();
     facts.counts_in_tolerance = validator.is_some_and(Validator::is_voting);
     facts.is_unseen = is_unseen(objects, node, &id);
-    facts.has_voted = validator.is_some_and(has_voted) || status.recovery.as_ref().is_some_and(|state| state.has_voted);
+    facts.has_voted = validator.is_some_and(Validator::has_voted_since_joining)
+        || status.recovery.as_ref().is_some_and(|state| state.has_voted);
     facts.missing_members = status
         .organisation
         .iter()

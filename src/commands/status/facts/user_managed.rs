@@ -1,7 +1,6 @@
 //! Derives a user-managed node's facts from the plan that `peers` computes.
 
 use super::{Kind, Node, Objects, Restart, pods};
-use crate::commands::peers::votes::has_voted;
 use crate::commands::problems::Problem;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::UpdatePending;
@@ -68,7 +67,7 @@ fn read_node(objects: &Objects<'_>, plan: &Plan, validator: &Validator, node: &U
             .or(described.since)
             .or(validator.stopped_at()),
         starting_since: Some(validator.created),
-        has_voted: has_voted(validator) || proven_revision(node).is_some(),
+        has_voted: validator.has_voted_since_joining() || proven_revision(node).is_some(),
         restart: find_restart(plan, validator, node, status),
         has_revert_advice: node.restarts_by_pod_deletion()
             && plan.rollout.phase(&validator.id) == Some(Phase::Replacing),

@@ -42,7 +42,7 @@ impl Participant<'_> {
         match self.pending_change {
             Some(PendingChange::Correction) => true,
             // A validator that has never voted has no working template to keep.
-            Some(PendingChange::Repair) => !self.has_voted_since_resume() || self.has_useless_report(),
+            Some(PendingChange::Repair) => !self.validator.has_voted_since_joining() || self.has_useless_report(),
             Some(PendingChange::Held | PendingChange::Blocked(_)) | None => false,
         }
     }
