@@ -176,6 +176,8 @@ async fn stellar_node_with_empty_volume_starts_only_if_the_others_have_a_quorum(
     nodes
         .kubectl("scale statefulset core-3 --replicas 0", "")
         .expect_success("stopping core-3");
+    let allow_deletion = format!("annotate pvc/data-validator-4-0 {}", test_kit::ALLOW_DELETION);
+    nodes.kubectl(&allow_deletion, "").expect_success("the annotation");
     nodes
         .kubectl("delete --wait=false pvc/data-validator-4-0 pod/validator-4-0", "")
         .expect_success("deleting the StellarNode's volume");

@@ -69,6 +69,7 @@ async fn deleted_pvcs_survive_a_rollout_restart_and_their_runbook_keeps_the_ledg
     network.kubectl(&format!("patch pv {volumes} -p {delete_policy}"));
     let pods = nodes.pods();
 
+    network.allow_deletion("pvc --all");
     network.kubectl("delete pvc --all --wait=false");
     network.kubectl("rollout restart statefulset");
     assert_closes_ledgers(&nodes, "validator-1", HOLD_SECONDS).await;

@@ -41,6 +41,7 @@ async fn recovery_spreads_no_crashing_change() {
     let (network, nodes) = create_failed_rollout(&json!({ "probes": { "startup": probe } })).await;
     assert_eq!(templates_with(&network, COMMAND), ["validator-1"]);
 
+    network.allow_deletion("pvc/data-validator-2-0");
     network.kubectl("delete pvc/data-validator-2-0 pod/validator-2-0");
     network
         .wait_for_condition("validator-3", "Ledger", "validator-1 got a changed pod template")
