@@ -108,16 +108,7 @@ pub(super) fn evaluate(
     }
 
     let findings = relevant_findings(node, report);
-    let (mut core_state, escalates_at) = describe_core_state(snapshot, options, validator, node);
-    if pod_deletion.is_none()
-        && let Some(hint) = describe_blocked_drain(observed, validator, node, &decisions.drains)
-    {
-        core_state.message += &format!("; {hint}");
-    }
-    let may_still_be_starting = escalates_at.is_some();
-    if !may_still_be_starting && let Some(pending) = find_restart_for_peers(&findings) {
-        core_state.message += &format!("; {}", pending.message);
-    }
+    let (core_state, escalates_at) = describe_core_state(snapshot, options, validator, node);
 
     // Among equally severe candidates, the first wins. `max_by_key` would pick the last.
     let candidates = [
@@ -133,19 +124,34 @@ pub(super) fn evaluate(
             .map(from_problem),
         Some(core_state.clone()),
     ];
-    let mut most_severe = candidates
+    let most_severe = candidates
         .into_iter()
         .flatten()
-        .chain(findings.into_iter().filter_map(from_finding))
+        .chain(findings.iter().copied().filter_map(from_finding))
         .chain(check_requested_restart(snapshot, options, validator, node))
-        .min_by_key(|condition| Reverse(condition.severity))
-        .unwrap_or(core_state);
+        .min_by_key(|condition| Reverse(condition.severity));
+    let cause = most_severe.as_ref().unwrap_or(&core_state);
 
-    if let Some(restart) = pod_deletion {
-        mention_pending_deletion(&mut most_severe, restart);
+    let mut clauses = vec![cause.message.clone()];
+    if *cause == core_state {
+        if pod_deletion.is_none() {
+            clauses.extend(describe_blocked_drain(observed, validator, node, &decisions.drains));
+        }
+        let may_still_be_starting = escalates_at.is_some();
+        if !may_still_be_starting && let Some(pending) = find_restart_for_peers(&findings) {
+            clauses.push(pending.message.to_string());
+        }
+    }
+    // A pending pod deletion is mentioned beside another problem, because the new pod may fix that problem.
+    if let Some(RestartStatus { condition: restart, .. }) = pod_deletion
+        && restart.severity == Waiting
+        && restart.reason != cause.reason
+    {
+        clauses.push(restart.message.clone());
     }
 
-    (most_severe, escalates_at)
+    let condition = ConnectedCondition::new(cause.severity, cause.reason, &clauses.join("; "));
+    (condition, escalates_at)
 }
 
 /// Reports a PVC that is being deleted. The advice for most other problems would replace the pod.
@@ -170,13 +176,6 @@ fn find_restart_for_peers<'a>(findings: &[&'a Finding]) -> Option<&'a Finding> {
         .iter()
         .copied()
         .find(|finding| finding.reason == PeersReady::RestartPending.into())
-}
-
-/// Adds a pending pod deletion to the message about another problem, because the new pod may fix that problem.
-fn mention_pending_deletion(condition: &mut ConnectedCondition, restart: &RestartStatus) {
-    if restart.condition.severity == Waiting && restart.condition.reason != condition.reason {
-        condition.message += &format!("; {}", restart.condition.message);
-    }
 }
 
 /// Returns the findings of peer discovery that apply to the node.
