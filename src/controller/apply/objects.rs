@@ -29,19 +29,6 @@ const CREATE_ONLY_VERSION: &str = "1";
 pub(crate) async fn apply_object<K>(
     api: &Api<K>,
     object: &Value,
-    manager: &str,
-    existing: Option<&Preconditions>,
-) -> Result<(), ApplyError>
-where
-    K: Clone + Debug + DeserializeOwned,
-{
-    apply_object_with(api, object, &apply_params(manager), existing).await
-}
-
-/// Like [`apply_object`], but with custom parameters, for example for a dry run.
-pub(crate) async fn apply_object_with<K>(
-    api: &Api<K>,
-    object: &Value,
     params: &PatchParams,
     existing: Option<&Preconditions>,
 ) -> Result<(), ApplyError>
@@ -75,16 +62,7 @@ pub(crate) async fn annotate_stateful_set(
     patch: &Value,
 ) -> Result<(), ApplyError> {
     let api: Api<watched::StatefulSet> = Api::namespaced(client.clone(), namespace);
-    let params = patch_params(manager);
-    let patch = Patch::Merge(patch);
-
-    match deadline(api.patch_status(name, &params, &patch)).await.map(drop) {
-        // The RBAC roles of older releases do not cover the subresource.
-        Err(error) if error.code() == Some(403) => {
-            deadline(api.patch_metadata(name, &params, &patch)).await?;
-        }
-        result => result?,
-    }
+    deadline(api.patch_status(name, &patch_params(manager), &Patch::Merge(patch))).await?;
     Ok(())
 }
 
@@ -100,5 +78,5 @@ pub(crate) async fn ensure_config_map(api: &Api<ConfigMap>, desired: &Value) -> 
     }
 
     let preconditions = existing.as_ref().map(preconditions_for);
-    apply_object(api, desired, labels::MANAGER, preconditions.as_ref()).await
+    apply_object(api, desired, &apply_params(labels::MANAGER), preconditions.as_ref()).await
 }

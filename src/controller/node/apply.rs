@@ -115,7 +115,7 @@ impl Writer {
                     uid: object["metadata"]["uid"].as_str().map(str::to_owned),
                     resource_version: version.clone(),
                 };
-                apply_object(&api, object, manager, Some(&preconditions)).await?;
+                apply_object(&api, object, &apply_params(manager), Some(&preconditions)).await?;
             }
             // A StatefulSet's metadata goes through the status subresource, where webhooks cannot alter the pod template.
             Change::Metadata(patch, manager)

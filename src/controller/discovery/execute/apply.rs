@@ -26,12 +26,11 @@ use kube::{Api, Client};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure_config_map};
+use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object, ensure_config_map};
 use crate::controller::discovery::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
+use crate::controller::model::records::LastRestart;
 use crate::controller::model::rollout::RolloutRecord;
-use crate::controller::model::snapshot::{
-    LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
-};
+use crate::controller::model::snapshot::{ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::template;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::resources::{self, BuildSettings};
@@ -470,10 +469,10 @@ async fn apply_template(
 
     // The config is written before the template, so that the new pod finds it. If the template were then rejected, the
     // next pod would combine the old template with the new config. The dry run detects that rejection in advance.
-    apply_object_with(&api, &objects.stateful_set, &dry_run, Some(&preconditions)).await?;
+    apply_object(&api, &objects.stateful_set, &dry_run, Some(&preconditions)).await?;
     let config_maps = Api::namespaced(client.clone(), namespace);
     ensure_config_map(&config_maps, &objects.config_map).await?;
-    apply_object_with(&api, &objects.stateful_set, &params, Some(&preconditions)).await
+    apply_object(&api, &objects.stateful_set, &params, Some(&preconditions)).await
 }
 
 /// Deletes a pod that Kubernetes would not replace, with its normal grace period.
