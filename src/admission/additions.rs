@@ -6,7 +6,7 @@
 use json_patch::Patch;
 use serde_json::{Value, json};
 
-use super::stateful_set::Container;
+use crate::kubernetes::core_container::Container;
 use crate::labels;
 use crate::util::json::Json;
 

@@ -10,7 +10,7 @@ use super::join::{self, Sidecar};
 use super::mutate::{Mutation, mutate};
 use super::rules::pasted_seeds;
 use super::rules::quorum::suspension;
-use super::stateful_set::ValidatorSet;
+use super::stateful_set::{ValidatorSet, join_label};
 use super::validate::{Verdict, validate};
 use crate::labels;
 use crate::util::json::Json;
@@ -108,7 +108,7 @@ pub fn decide_validate(review: &mut Review<'_>, context: &dyn Context) -> Result
 
 /// Returns `true` if a StatefulSet is labelled as part of a StellarNode that is known not to exist.
 fn lacks_stellar_node(object: &Json<'_>, context: &dyn Context) -> bool {
-    if !context.knows_all_nodes() || object["kind"] != "StatefulSet" || join::label(object).is_some() {
+    if !context.knows_all_nodes() || object["kind"] != "StatefulSet" || join_label(object).is_some() {
         return false;
     }
 

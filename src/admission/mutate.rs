@@ -20,8 +20,9 @@ use super::additions::{known_peers_env, known_peers_override_warning, peer_conta
 use super::annotations::ignored_setting_warnings;
 use super::context::Context;
 use super::join::{self, Sidecar};
-use super::stateful_set::{Container, ValidatorSet, parse_port};
+use super::stateful_set::ValidatorSet;
 use crate::crd::{ValidatorConfig, default_peer_port};
+use crate::kubernetes::core_container::{Container, parse_port};
 use crate::labels;
 use crate::util::json::Json;
 

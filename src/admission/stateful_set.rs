@@ -5,8 +5,7 @@
 use super::context::Context;
 use super::raw;
 use crate::crd::ValidatorConfig;
-use crate::kubernetes::core_container;
-pub use crate::kubernetes::core_container::{Container, Port, parse_port};
+use crate::kubernetes::core_container::{self, Container, parse_port};
 use crate::labels;
 use crate::util::json::Json;
 

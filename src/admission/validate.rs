@@ -9,7 +9,7 @@ use super::context::{Context, NoContext};
 use super::join;
 use super::rules::quorum::suspension;
 use super::rules::{pasted_seeds, pod, stellar_node, storage, testing_keys, workload};
-use super::stateful_set::ValidatorSet;
+use super::stateful_set::{ValidatorSet, join_label};
 pub use super::verdict::Verdict;
 use super::verdict::without_indices;
 use crate::kubernetes::field_error::FieldError;
@@ -144,7 +144,7 @@ fn check_object(object: &Json<'_>, context: &dyn Context) -> Verdict {
             stellar_node::check(object, context, &mut verdict);
             check_annotations(object, &mut verdict);
         }
-        Some("StatefulSet") if join::label(object).is_some() => verdict = join::check(object),
+        Some("StatefulSet") if join_label(object).is_some() => verdict = join::check(object),
         Some("StatefulSet") => {
             if let Some(set) = ValidatorSet::new(object) {
                 // If the StatefulSet declares no peer port, assume the port in its StellarNode's config.

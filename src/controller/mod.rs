@@ -67,7 +67,6 @@ pub(crate) mod user_managed;
 
 use std::sync::Arc;
 
-pub use discovery::Executor;
 pub use model::options::{AddressMode, Options, PodSecurity, RestartMode};
 pub use model::scope::{Scope, ScopePart};
 pub use observe::caches::Caches;

@@ -87,7 +87,7 @@ pub(crate) use document::{parse_untrusted, quoted, substitute, write};
 pub(crate) use keys::{QUORUM_KEYS, reserved_key_advice};
 pub(crate) use limits::MAX_CONFIG_BYTES;
 pub use problems::Problem;
-pub use quorum::generated::render_config_args as made_quorum_args;
+pub use quorum::generated::made_quorum_args;
 pub use quorum::table::QuorumSet;
 pub use quorum::tolerance::Tolerance;
 pub use render::{Database, Sources, preview, problems_as_listed, render};

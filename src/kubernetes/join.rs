@@ -44,7 +44,7 @@ pub(crate) struct AdmissionRecord {
     pub(crate) container: String,
     pub(crate) peer_port: u16,
     pub(crate) command_port: u16,
-    /// Whether the ledger is on a PVC. This is kept for earlier releases; discovery now inspects the volumes itself.
+    /// Whether the ledger is on a PVC. The webhook warns if it is not; discovery inspects the volumes itself.
     pub(crate) has_claim: bool,
     /// Whether the webhook added the `KNOWN_PEERS` variable.
     pub(crate) added_variable: bool,

@@ -32,7 +32,7 @@ pub(crate) fn find_fatal_error(line: &str) -> Option<&str> {
 pub(crate) struct VolumeReport {
     /// The last ledger on the volume. `None` means that stellar-core cannot read the volume, not that it is empty.
     pub(crate) ledger: Option<Ledger>,
-    /// Whether the volume has a marker file, which records an earlier start permit. Older releases wrote none.
+    /// Whether the volume has a marker file, which records an earlier start permit. Volumes of formats 1 and 2 have none.
     pub(crate) is_marked: bool,
     /// The PVC's UID as recorded in the marker file. If it matches the current PVC, the volume may count as intact.
     ///

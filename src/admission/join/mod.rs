@@ -34,8 +34,7 @@ use serde_json::{Value, json};
 
 use super::additions::{Mutation, rolls_all_pods};
 use super::raw;
-use super::stateful_set::is_operator_managed;
-pub(crate) use super::stateful_set::join_label as label;
+use super::stateful_set::{is_operator_managed, join_label};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::AdmissionRecord;
 use crate::kubernetes::ledger_volume::MountedPvcs;
@@ -61,7 +60,7 @@ pub(super) fn applies_to(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
         return false;
     }
 
-    label(object).is_some() || was_mutated(object) || old.is_some_and(was_mutated)
+    join_label(object).is_some() || was_mutated(object) || old.is_some_and(was_mutated)
 }
 
 fn was_mutated(object: &Json<'_>) -> bool {
@@ -157,7 +156,7 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
 
     // The user's `JOIN` label requests a peer list, and the webhook's `JOINED` label names the list in effect. After
     // `JOIN` is removed, a held StatefulSet stays on its peer list until the hold ends.
-    let peer_list = match label(object) {
+    let peer_list = match join_label(object) {
         Some((_, peer_list)) => Some(peer_list),
         None => hold.as_ref().map(|hold| hold.pods.list.as_str()),
     };
@@ -183,7 +182,7 @@ struct Change<'a> {
 impl Change<'_> {
     /// Returns `true` if the join label is gone, unless a StellarNode has *adopted* the StatefulSet as its own.
     fn is_leaving(&self) -> bool {
-        label(self.object).is_none() && !is_operator_managed(self.object)
+        join_label(self.object).is_none() && !is_operator_managed(self.object)
     }
 
     /// Returns `true` if the settings in the request call for different additions than the stored settings do.

@@ -10,9 +10,10 @@ use serde_json::Value;
 
 use crate::admission::additions::{known_peers_env, known_peers_override_warning};
 use crate::admission::annotations::ignored_setting_warnings;
-use crate::admission::stateful_set::{Container, ValidatorSet, join_label};
+use crate::admission::stateful_set::{ValidatorSet, join_label};
 use crate::admission::verdict::Verdict;
 use crate::admission::{raw, rules};
+use crate::kubernetes::core_container::Container;
 use crate::kubernetes::core_container::{self, CorePort, find_metadata_value};
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::AdmissionRecord;

@@ -4,8 +4,9 @@
 //! would make the port impossible to change.
 
 use super::port;
-use crate::admission::stateful_set::{Container, ValidatorSet, parse_port};
+use crate::admission::stateful_set::ValidatorSet;
 use crate::admission::verdict::Verdict;
+use crate::kubernetes::core_container::{Container, parse_port};
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 use crate::util::json::Json;

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use crate::admission::join;
+use crate::admission::stateful_set::join_label;
 use crate::kubernetes::names::edit_distance;
 use crate::labels;
 
@@ -22,7 +22,7 @@ const SEARCHED_MAPS: [&str; 8] = [
 ];
 
 pub(super) fn is_user_managed(object: &Value) -> bool {
-    object["kind"] == "StatefulSet" && object["apiVersion"] == "apps/v1" && join::label(&object.into()).is_some()
+    object["kind"] == "StatefulSet" && object["apiVersion"] == "apps/v1" && join_label(&object.into()).is_some()
 }
 
 /// Returns a warning if the object has the label or an annotation where it has no effect.

@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::SourceObject;
 use super::misplaced_label::is_user_managed;
 use crate::admission::join;
+use crate::admission::stateful_set::join_label;
 use crate::kubernetes::join::MAX_PODS;
 use crate::labels;
 use crate::util::json::Json;
@@ -97,7 +98,7 @@ fn labels_of_pods(stateful_set: &Value) -> Vec<BTreeMap<String, String>> {
     let template_labels =
         template_labels.map(|(name, value)| (name.clone(), value.as_str().unwrap_or_default().to_owned()));
     let mut shared: BTreeMap<String, String> = template_labels.collect();
-    if let Some((_, peer_list)) = join::label(&Json::from(stateful_set)) {
+    if let Some((_, peer_list)) = join_label(&Json::from(stateful_set)) {
         shared.insert(labels::JOINED.to_owned(), peer_list.to_owned());
         shared.insert(labels::PEERS.to_owned(), labels::peers_value(peer_list));
     }

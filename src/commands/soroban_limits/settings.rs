@@ -17,7 +17,7 @@ use super::entries::{ENTRIES, Field, Pointer};
 use super::target::Target;
 use crate::util::digest;
 
-/// The base64 hash of the fixed upgrade that earlier releases of this command proposed.
+/// The base64 hash of a fixed upgrade, which the key in a stored spec may still name.
 const LEGACY_UPGRADE_HASH: &str = "XHiSkF1fPmrWLopruUVyrieQLIjH6sJYSn4+4T+fHM8=";
 
 /// A limit that is below its target.

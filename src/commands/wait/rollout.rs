@@ -183,7 +183,7 @@ fn predates_restart_request(pod: &Pod, node: &StellarNode) -> bool {
     };
     match pod.annotations().get(labels::RESTART) {
         Some(applied) => template::requested_restart(node).as_ref() != Some(applied),
-        // The Horizon and RPC pods of earlier releases are replaced only for a request with this prefix.
+        // A Horizon or RPC pod without the annotation is replaced only for a request with this prefix.
         None => is_validator(node) || request.starts_with(labels::REBUILD_PREFIX),
     }
 }

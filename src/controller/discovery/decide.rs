@@ -26,7 +26,8 @@ use jiff::Timestamp;
 
 use crate::controller::model::observed::Observed;
 use crate::controller::model::options::Options;
-use crate::controller::model::snapshot::{MemberRecord, Snapshot};
+use crate::controller::model::records::MemberRecord;
+use crate::controller::model::snapshot::Snapshot;
 use crate::controller::model::times;
 use crate::controller::peering::departing::DepartingValidators;
 use crate::controller::peering::first_quorum;

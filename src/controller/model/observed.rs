@@ -44,7 +44,7 @@ pub struct Observed {
     /// The UIDs of the peer lists that lack an annotation that all of the operator's ConfigMaps should have.
     pub(crate) unannotated_lists: BTreeSet<String>,
     /// The rollout record in each network's Lease, by the network's short hash. `None` if the record is damaged, or if
-    /// the Lease is from an earlier release.
+    /// the Lease has none.
     pub(crate) rollouts: BTreeMap<String, Option<RolloutRecord>>,
     /// `false` for a command that may not read the Leases, whose snapshot then has no slots.
     pub(crate) are_slots_known: bool,

@@ -26,8 +26,8 @@ pub enum RestartMode {
     Changed,
     /// Restart only when a group is not connected; validators join and leave without restarting the others.
     Unlinked,
-    /// Like `unlinked`, but first give running validators --live-wait to reconnect without a restart. Pods built by
-    /// older operator releases cannot reconnect that way. Recommended for production.
+    /// Like `unlinked`, but first give running validators --live-wait to reconnect without a restart. Recommended
+    /// for production.
     Live,
     /// Like `changed`, but each restart waits for the annotation stellar.org/approve-restart.
     Manual,

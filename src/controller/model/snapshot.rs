@@ -22,7 +22,7 @@ use super::preflight::PendingImages;
 use super::problems::{DiagnosticsTarget, Problem};
 use super::quorum::MadeQuorum;
 use super::quorum_report::Veto;
-pub use super::records::{AssumedLoad, LastRestart, MemberRecord};
+use super::records::{AssumedLoad, LastRestart, MemberRecord};
 use super::rollout::{PendingUpdate, SetChange};
 use super::template::Drift;
 use super::times::{is_credible, later};

@@ -71,7 +71,7 @@ impl PvcConflict {
         // A restored PVC has a new UID. It is only a copy, which the user has made for this node.
         let was_used_by_other_node = match user {
             Some(user) => pvc.uid() == Some(user.claim) && node.uid() != Some(user.node),
-            // Earlier releases recorded no node.
+            // Without a recorded user, only a ledger record shows that the PVC was used.
             None => {
                 let predates_node = pvc.creation_timestamp() < node.creation_timestamp();
                 predates_node && record.is_some_and(|record| record.claim.is_some() && record.claim == pvc.uid())

@@ -12,7 +12,7 @@
 
 mod admission;
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -42,9 +42,7 @@ use super::trim::Cached as _;
 use super::voting_timer::VotingTimer;
 use super::watches::Watches;
 use crate::controller::cached_node::CachedNode;
-use crate::controller::exclusivity::shared_keys;
 use crate::controller::model::observed::Observed;
-use crate::controller::model::problems::SharedKey;
 use crate::controller::model::scope::{Scope, ScopePart};
 use crate::crd::{StellarNode, ValidatorConfig};
 use crate::kubernetes::api::{ApiError, watch_config};
@@ -108,19 +106,14 @@ pub struct Caches {
 impl Caches {
     /// Starts the watches. Call [`Self::wait_until_complete`] before relying on the caches.
     pub fn start(client: &Client, scope: &Scope, own_namespace: &str) -> Self {
-        let mut caches = Self::start_without(client, scope, own_namespace, &[]);
+        let pod_selectors = labels::PODS.map(str::to_owned).into();
+        let mut caches = Self::start_for_pods(client, scope, own_namespace, &[], pod_selectors);
         caches.watch_pvcs(client);
         caches
     }
 
-    /// Like [`start`](Self::start), but watches neither PVCs nor the kinds in `without`, whose caches stay empty.
-    pub fn start_without(client: &Client, scope: &Scope, own_namespace: &str, without: &[OptionalKind]) -> Self {
-        let pod_selectors = labels::PODS.map(str::to_owned).into();
-        Self::start_for_pods(client, scope, own_namespace, without, pod_selectors)
-    }
-
-    /// Like [`start_without`](Self::start_without), but watches only the pods with these selectors, which must not
-    /// overlap.
+    /// Like [`start`](Self::start), but watches neither PVCs nor the kinds in `without`, whose caches stay empty. It
+    /// watches only the pods with these selectors, which must not overlap.
     pub(crate) fn start_for_pods(
         client: &Client,
         scope: &Scope,
@@ -273,8 +266,7 @@ impl Caches {
 
     /// Waits until the cache of Events, which explain why pods are not running, is complete.
     ///
-    /// The operator does not call this, because it may have RBAC roles from an earlier release that do not cover
-    /// Events.
+    /// The operator does not call this, because Events only improve its messages.
     pub async fn wait_until_explained(&self) {
         wait_for_stores(&self.pod_events).await;
     }
@@ -352,25 +344,11 @@ impl Caches {
         self.pods.iter().flat_map(|(_, stores)| stores).cloned().collect()
     }
 
-    /// Returns the Events that explain why pods are not running.
-    pub fn events(&self) -> Vec<Arc<Event>> {
-        all_objects(&self.pod_events)
-    }
-
     /// Like [`all_pods`](Self::all_pods), but for one namespace. This includes the pods of deleted StellarNodes.
     pub fn pods(&self, namespace: &str) -> Vec<Arc<Pod>> {
         let mut pods = self.all_pods();
         pods.retain(|pod| pod.metadata.namespace.as_deref() == Some(namespace));
         pods
-    }
-
-    /// Returns the validators whose pod reports the same public key as another pod.
-    pub fn shared_keys(&self) -> BTreeMap<NodeId, SharedKey> {
-        shared_keys::find(
-            &self.nodes(),
-            &all_objects(&reflector_stores(&self.stateful_sets)),
-            &self.all_pods(),
-        )
     }
 
     /// Returns a StellarNode, even if it failed to parse.

@@ -25,10 +25,9 @@ use super::starts::{init_container_statuses, start_confirmation};
 use crate::controller::exclusivity::shared_keys::{announced_key, reported_key};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::quorum::{MadeQuorum, declared_key};
+use crate::controller::model::records::MemberRecord;
 use crate::controller::model::rollout::RolloutRecord;
-use crate::controller::model::snapshot::{
-    ListId, MemberRecord, Pod, PublishedBudget, PublishedList, SlotLease, Validator, Workload,
-};
+use crate::controller::model::snapshot::{ListId, Pod, PublishedBudget, PublishedList, SlotLease, Validator, Workload};
 use crate::controller::model::template::{self, Drift};
 use crate::controller::model::verdict::Verdict;
 use crate::controller::resources;

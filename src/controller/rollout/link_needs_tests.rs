@@ -13,7 +13,8 @@ use std::time::Duration;
 use super::fixtures::{causes_and_waits, needs_of, split_group, stop_voting, unlinked_mode};
 use super::restart::Need;
 use crate::controller::model::options::{Options, RestartMode};
-use crate::controller::model::snapshot::{Cause, LastRestart, Snapshot, Validator};
+use crate::controller::model::records::LastRestart;
+use crate::controller::model::snapshot::{Cause, Snapshot, Validator};
 use crate::controller::peering::lists::data_of;
 use crate::controller::samples::{at, list_id, pod_mut, workload_mut};
 

@@ -7,7 +7,8 @@ use super::fixtures::{causes_and_waits, change_spec, needs_of, split_group, unli
 use super::needs::loaded_view;
 use super::restart::Why;
 use crate::controller::model::options::{AddressMode, Options, RestartMode};
-use crate::controller::model::snapshot::{AssumedLoad, Cause, Snapshot, Validator};
+use crate::controller::model::records::AssumedLoad;
+use crate::controller::model::snapshot::{Cause, Snapshot, Validator};
 use crate::controller::model::template::Drift;
 use crate::controller::peering::groups::form;
 use crate::controller::samples::{at, decide, member, member_record, pod_mut, snapshot, workload_mut};

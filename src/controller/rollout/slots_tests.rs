@@ -6,7 +6,8 @@ use super::fixtures::{change_spec, roll_out_spec, stop_voting, without_override}
 use super::plan::SlotPlan;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::options::Options;
-use crate::controller::model::snapshot::{MemberRecord, Slot, SlotLease, Snapshot, Validator};
+use crate::controller::model::records::MemberRecord;
+use crate::controller::model::snapshot::{Slot, SlotLease, Snapshot, Validator};
 use crate::controller::samples::{
     self, at, decide, member, new_validator, pod_mut, published_list, snapshot, with_list, workload_mut,
 };

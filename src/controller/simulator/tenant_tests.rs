@@ -11,7 +11,7 @@ use super::consensus::public_key;
 use super::groups::{NAMESPACES, cross_namespace_cluster};
 use super::world::Version::{Good, NeverVotes};
 use super::world::{Millis, World, seeded_cases, time};
-use crate::controller::model::snapshot::LastRestart;
+use crate::controller::model::records::LastRestart;
 use crate::labels;
 use crate::peers::{NodeId, PeerRecord, Report, View};
 use crate::pod_messages::to_text;

@@ -32,7 +32,8 @@ use serde_json::{Value, json};
 
 use super::model::observed::Observed;
 use super::model::options::Options;
-use super::model::snapshot::{MemberRecord, Snapshot, Validator};
+use super::model::records::MemberRecord;
+use super::model::snapshot::{Snapshot, Validator};
 use super::model::times::later;
 use super::model::user_managed::{Protection, UserManagedNode};
 use super::recovery::REMINDER_INTERVAL;

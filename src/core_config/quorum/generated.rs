@@ -61,7 +61,7 @@ fn integer(number: usize) -> Value {
 ///
 /// They name the set that the pod must find in its base config. Until the set exists, the pod only reports its public
 /// key.
-pub fn render_config_args(quorum: &GroupQuorum) -> Vec<String> {
+pub fn made_quorum_args(quorum: &GroupQuorum) -> Vec<String> {
     match &quorum.made {
         Some(set) => vec![pod_paths::QUORUM_FLAG.to_owned(), fingerprint_of_set(set)],
         None => vec![pod_paths::ONLY_KEY_FLAG.to_owned()],

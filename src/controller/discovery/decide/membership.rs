@@ -8,7 +8,8 @@ use std::borrow::Cow;
 
 use crate::controller::discovery::decide::RecordWrite;
 use crate::controller::model::options::Options;
-use crate::controller::model::snapshot::{AssumedLoad, Snapshot, Validator};
+use crate::controller::model::records::AssumedLoad;
+use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::times;
 use crate::controller::peering::groups::{self, Group};
 use crate::peers::View;

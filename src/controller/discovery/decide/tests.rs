@@ -9,7 +9,8 @@
 use super::{RecordWrite, lists_with_outdated_settings};
 use crate::controller::model::observed::Observed;
 use crate::controller::model::options::Options;
-use crate::controller::model::snapshot::{AssumedLoad, Cause, LastRestart, Slot, SlotLease, Snapshot, Validator};
+use crate::controller::model::records::{AssumedLoad, LastRestart};
+use crate::controller::model::snapshot::{Cause, Slot, SlotLease, Snapshot, Validator};
 use crate::controller::model::template::Drift;
 use crate::controller::rollout::progress::is_triggered;
 use crate::controller::samples::{

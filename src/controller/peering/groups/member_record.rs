@@ -7,7 +7,8 @@
 use jiff::Timestamp;
 
 use crate::controller::model::options::{AddressMode, Options};
-use crate::controller::model::snapshot::{MemberRecord, Pod, Validator};
+use crate::controller::model::records::MemberRecord;
+use crate::controller::model::snapshot::{Pod, Validator};
 use crate::controller::model::times::is_credible;
 use crate::labels;
 use crate::peers::NodeId;

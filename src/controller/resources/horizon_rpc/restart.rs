@@ -1,8 +1,8 @@
 //! Decides whether the user has requested new pods for a Horizon or RPC node.
 //!
-//! The pod template stores a digest of the last request, or an empty text if there was none. Earlier releases ignored the
-//! request and stored nothing, so a node may still carry an annotation that was meant for validators. Upgrading the
-//! operator must not act on it. For such a template, only a request with [`labels::REBUILD_PREFIX`] counts.
+//! The pod template stores a digest of the last request, or an empty text if there was none. A template without that
+//! annotation has seen no request, and its node may carry one that was meant for validators. Upgrading the operator
+//! must not act on it. For such a template, only a request with [`labels::REBUILD_PREFIX`] counts.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt as _;

@@ -90,7 +90,7 @@ impl Change {
         let has_generated_set = validator.made_quorum.is_some();
 
         // `from` and `to` are hashes of the old and new spec that leave out the peers and the quorum set. If they are
-        // equal, nothing else changes. `from` is `None` if an older release built the running template.
+        // equal, nothing else changes. `from` is `None` if the running template records no such hash.
         match &update.from {
             Some(from) if *from != update.to => Self::Template,
             Some(_) if has_generated_set => Self::GeneratedQuorumSet,
