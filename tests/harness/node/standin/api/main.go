@@ -20,6 +20,11 @@ func main() {
 	if filepath.Base(os.Args[0]) == "curl" {
 		os.Exit(curl(os.Args[1:], os.Stdout))
 	}
+	// Stellar RPC prints its version without any setting, which the preflight of a new image relies on.
+	if len(os.Args) > 1 && os.Args[1] == "version" {
+		fmt.Println("stand-in for Horizon and Stellar RPC")
+		return
+	}
 	if err := serve(); err != nil {
 		fmt.Println("FATAL", err)
 		os.Exit(1)
