@@ -63,7 +63,8 @@ func follow(cgroup string) {
 				if polled[process] {
 					continue
 				}
-				if pod := coreOf(process); pod != "" {
+				// Until a child of stellar-core executes its command, it looks like its parent.
+				if pod := coreOf(process); pod != "" && coreOf(parentOf(process)) == "" {
 					polled[process] = true
 					go polling(process, pod)
 				}
@@ -87,6 +88,14 @@ func coreOf(process string) string {
 		}
 	}
 	return ""
+}
+
+// parentOf returns the parent of a process, or nothing if the process has ended.
+func parentOf(process string) string {
+	status, _ := os.ReadFile("/proc/" + process + "/status")
+	_, rest, _ := strings.Cut(string(status), "\nPPid:\t")
+	parent, _, _ := strings.Cut(rest, "\n")
+	return parent
 }
 
 func polling(process, pod string) {
