@@ -174,7 +174,10 @@ impl<'a> Scenario<'a> {
     async fn take_step(&mut self, step: Step) -> Option<String> {
         self.record_exposed_pods();
         let members = self.model.members();
-        let may_leave = members.len() > MIN_MEMBERS && self.missing_voters().is_empty();
+        // A founder that leaves before the first ledger leaves a PVC that no pod inspects, and the others then wait for
+        // a confirmation (docs/architecture.md: R13).
+        let has_started = FOUNDERS.iter().all(|number| self.has_voted(*number));
+        let may_leave = has_started && members.len() > MIN_MEMBERS && self.missing_voters().is_empty();
         let describe = |detail: &dyn fmt::Debug| Some(format!("{step:?} {detail:?}"));
 
         match step {
@@ -267,14 +270,15 @@ impl<'a> Scenario<'a> {
     /// missing until it votes, and with its empty volume it starts only while the others vote.
     fn missing_voters(&self) -> Vec<usize> {
         let members = self.model.members();
-        let history = self.env.recorder().history();
-        let has_voted = |number: usize| {
-            let mut readiness = history.readiness_of_pods();
-            readiness.any(|(name, _, is_ready)| is_ready && name == Validators::name(number))
-        };
         let is_missing =
-            |number: &usize| !members.contains(number) || !(FOUNDERS.contains(number) || has_voted(*number));
+            |number: &usize| !members.contains(number) || !(FOUNDERS.contains(number) || self.has_voted(*number));
         self.joined.iter().copied().filter(is_missing).collect()
+    }
+
+    fn has_voted(&self, number: usize) -> bool {
+        let history = self.env.recorder().history();
+        let mut readiness = history.readiness_of_pods();
+        readiness.any(|(name, _, is_ready)| is_ready && name == Validators::name(number))
     }
 
     /// Changes a validator's port or membership, which every other validator may restart for.
