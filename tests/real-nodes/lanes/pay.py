@@ -192,7 +192,8 @@ def fresh(horizon_url):
 
 def load(friendbot, stop, longest):
     """Pays once a second until the file `stop` exists, for at most 20 minutes."""
-    payee, *payers = all_funded(friendbot, PAYERS + 1)
+    # RPC can ingest a ledger before its captive core answers queries for it, and friendbot then returns an error.
+    payee, *payers = until(lambda: all_funded(friendbot, PAYERS + 1), seconds=90)
     began, confirmations = time.monotonic(), []
 
     def keep_paying(place):
