@@ -172,12 +172,16 @@ impl<'a> Scenario<'a> {
 
     /// Takes a step if it is possible; returns its description.
     async fn take_step(&mut self, step: Step) -> Option<String> {
+        // If a founder left before the first ledger, no pod would inspect its PVC, and the others would wait for a
+        // confirmation (docs/architecture.md: R13).
+        let has_started = FOUNDERS.iter().all(|number| self.has_voted(*number));
+        if !has_started && matches!(step, Step::Suspend | Step::Delete) {
+            self.wait_until_converged().await;
+        }
+
         self.record_exposed_pods();
         let members = self.model.members();
-        // A founder that leaves before the first ledger leaves a PVC that no pod inspects, and the others then wait for
-        // a confirmation (docs/architecture.md: R13).
-        let has_started = FOUNDERS.iter().all(|number| self.has_voted(*number));
-        let may_leave = has_started && members.len() > MIN_MEMBERS && self.missing_voters().is_empty();
+        let may_leave = members.len() > MIN_MEMBERS && self.missing_voters().is_empty();
         let describe = |detail: &dyn fmt::Debug| Some(format!("{step:?} {detail:?}"));
 
         match step {
