@@ -212,26 +212,3 @@ fn merge(base: &mut Table, from: Table, problems: &mut Problems) {
         }
     }
 }
-
-/// Returns an error message unless `url` is an HTTP URL that is safe to put into an archive command.
-///
-/// `alternative` is appended to the message for a URL with another scheme.
-pub(super) fn url_problem(url: &str, alternative: &str) -> Option<String> {
-    let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
-        return Some(format!(
-            "{url:?} is not an http:// or https:// URL: use an HTTP URL{alternative}"
-        ));
-    };
-
-    let is_safe = rest
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"-._~:/@+,=%".contains(&byte));
-    if is_safe && !rest.is_empty() {
-        return None;
-    }
-
-    Some(format!(
-        "{url:?} contains spaces, quotes or other characters that are unsafe in the download command that stellar-core \
-         runs: use http://host/path with only letters, digits and -._~:/@+,=%"
-    ))
-}

@@ -11,7 +11,7 @@ use super::captive_files::{CAPTIVE_CORE_DIR, file_warning};
 use super::document::get_non_empty_str;
 use super::problems::Problems;
 use super::quorum::{generated, tables, watcher_problems};
-use super::{ConfigError, Keys, TestingKeys, archives, base, document, keys};
+use super::{ConfigError, Keys, TestingKeys, archive_urls, archives, base, document, keys};
 use crate::crd::Network;
 use crate::labels;
 
@@ -323,7 +323,7 @@ pub fn archive_problem(url: &str) -> Option<String> {
         return Some(format!("{url:?} contains a comma: list each URL as a separate entry"));
     }
     let extra_advice = "";
-    base::url_problem(url, extra_advice)
+    archive_urls::problem(url, extra_advice).map(String::from)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use super::problems::{Problem, Problems};
 use super::quorum::{ParsedQuorum, parse_quorum, parse_weakest_member_quorum, representative_domains};
 use super::render::peers_key;
-use super::{Keys as CoreVersion, QuorumSet, address, archives, base, document, keys};
+use super::{Keys as CoreVersion, QuorumSet, address, archive_urls, archives, document, keys};
 use crate::crd::{PeersAs, ValidatorConfig};
 use crate::labels;
 
@@ -24,7 +24,7 @@ pub fn check_validator(config: &ValidatorConfig, version: CoreVersion) -> Vec<Pr
     let messages = config
         .history_archive_urls
         .iter()
-        .filter_map(|url| base::url_problem(url, extra_advice));
+        .filter_map(|url| archive_urls::problem(url, extra_advice));
     problems.extend(in_field("spec.validatorConfig.historyArchiveUrls", messages.collect()));
 
     if let Some(text) = &config.core_config {

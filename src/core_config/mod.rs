@@ -37,6 +37,7 @@
 //! Only `recovery` ever overrides a user's quorum set (invariant R8), and no error contains a seed.
 
 mod address;
+pub(crate) mod archive_urls;
 mod archives;
 mod base;
 mod captive;

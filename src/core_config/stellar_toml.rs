@@ -6,12 +6,12 @@
 use axum::http::Uri;
 use toml::{Table, Value};
 
+use super::archive_urls::command_port_problem;
 use super::document::get_non_empty_str;
 use super::imported::LocatedProblem;
 use super::quorum::key_problem;
 use super::{address, archive_problem};
 use crate::kubernetes::names::edit_distance;
-use crate::labels;
 use crate::util::passwords::has_password;
 use crate::util::seeds::has_seed;
 
@@ -158,28 +158,6 @@ fn history_problem(history: &str) -> Option<String> {
         return Some(message.to_owned());
     }
     archive_problem(url).or_else(|| command_port_problem(url))
-}
-
-/// Returns a message if a download from the archive at `url` could be a command to the node's own stellar-core.
-///
-/// The host says nothing, because its owner can make any name resolve to loopback. stellar-core decodes a path before
-/// it looks for the query, so an encoded `?` would turn the name of the requested file into an ignored parameter.
-pub(crate) fn command_port_problem(url: &str) -> Option<String> {
-    // curl accepts more spellings than a URL parser does, such as a third slash or a port with leading zeros.
-    let mut ports = url
-        .split(':')
-        .filter_map(|part| part.split('/').next()?.parse::<u16>().ok());
-    let (part, fix) = if ports.any(|port| port == labels::HTTP_PORT) {
-        (format!("the port {}", labels::HTTP_PORT), "on another port")
-    } else if url.to_ascii_uppercase().contains("%3F") {
-        ("an encoded question mark".to_owned(), "at a plain path")
-    } else {
-        return None;
-    };
-
-    Some(format!(
-        "{url:?} has {part}, so a download could send a command to stellar-core's command port: serve the archive {fix}"
-    ))
 }
 
 /// Returns the URL in `HISTORY`. Some files have a download command there, which must never be run.

@@ -9,7 +9,7 @@ use super::quantity::parse_quantity;
 use super::storage;
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;
-use crate::core_config::stellar_toml::command_port_problem;
+use crate::core_config::archive_urls::command_port_problem;
 use crate::core_config::{self, VOLUME_ARCHIVE, pitfalls};
 use crate::crd::{BackupUrl, HistoryConfig, MIN_KEPT_LEDGERS, Network, Publish, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
