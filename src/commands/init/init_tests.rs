@@ -249,6 +249,25 @@ fn restore_has_no_lock_treasury_or_friendbot() {
     assert!(output.contains("recover --namespace stellar"), "{output}");
 }
 
+/// On a busy machine, a command may not even start within the default timeout of one second.
+#[test]
+fn probes_that_run_a_command_allow_for_a_busy_machine() {
+    let scratch = tempfile::tempdir().unwrap();
+    init(scratch.path(), &[]).unwrap();
+
+    let mut timeouts = Vec::new();
+    for file in ["postgres.yaml", "friendbot.yaml"] {
+        let workload = read_yaml(scratch.path(), file);
+        let container = workload["spec"]["template"]["spec"]["containers"][0]
+            .as_object()
+            .unwrap();
+        let probes = container.values().filter(|field| field["exec"].is_object());
+        timeouts.extend(probes.map(|probe| (file, probe["timeoutSeconds"].as_u64())));
+    }
+
+    assert_eq!(timeouts, [("postgres.yaml", Some(10)), ("friendbot.yaml", Some(10))]);
+}
+
 #[test]
 fn only_lasting_directories_of_one_network_share_the_claim_of_postgresql() {
     let claim = |flags: &[&str]| {

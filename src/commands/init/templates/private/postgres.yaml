@@ -31,7 +31,10 @@ spec:
             - name: POSTGRES_PASSWORD
               valueFrom: { secretKeyRef: { name: {prefix}horizon-database, key: POSTGRES_PASSWORD } }
           ports: [{ name: postgres, containerPort: 5432 }]
-          readinessProbe: { exec: { command: [pg_isready, --host=127.0.0.1, --username=horizon] }, periodSeconds: 5 }
+          readinessProbe:
+            exec: { command: [pg_isready, --host=127.0.0.1, --username=horizon] }
+            periodSeconds: 5
+            timeoutSeconds: 10
           resources:
             requests: { cpu: 50m, memory: 128Mi }
           volumeMounts:
