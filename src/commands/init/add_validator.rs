@@ -11,7 +11,8 @@ use super::InitError;
 use super::directory::{Directory, DirectoryError, array_items, number_and_stem};
 use super::partners::{self, Outcome, PartnerError, Request};
 use super::secret_audit::SecretAudit;
-use super::template::{quote_for_shell, quoted};
+use super::share::wait_command;
+use super::template::{paragraph, quote_for_shell, quoted};
 use super::write::{self, SECRETS};
 use crate::core_config::Seed;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
@@ -46,6 +47,7 @@ struct Addition {
     audit: SecretAudit,
     /// What changes for other parties, if the network is shared.
     partners: Option<Outcome>,
+    wait_command: String,
 }
 
 /// Adds a validator, and returns the instructions to print.
@@ -62,7 +64,11 @@ pub(super) fn add(root: &Path, display_path: &str) -> Result<String, InitError> 
     let [_, seed_file] = new_file_names(name);
     let display_path = quote_for_shell(display_path);
     let (before, after) = match &addition.partners {
-        Some(outcome) => (outcome.before_apply(&display_path), outcome.after_apply(&display_path)),
+        Some(outcome) => (
+            outcome.before_apply(&display_path),
+            paragraph("Wait for the rollout:", std::slice::from_ref(&addition.wait_command))
+                + &outcome.after_apply(&display_path),
+        ),
         None => (
             String::new(),
             format!(
@@ -134,6 +140,7 @@ impl Addition {
             generator,
             audit,
             partners,
+            wait_command: wait_command(directory)?,
         })
     }
 

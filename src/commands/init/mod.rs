@@ -143,7 +143,7 @@ pub(crate) struct InitArgs {
     #[arg(long)]
     gone_for_good: bool,
     /// Share a network whose root account you have locked yourself
-    #[arg(long, requires = "home_domain")]
+    #[arg(long, requires = "home_domain", conflicts_with = "quickstart")]
     root_is_locked: bool,
 }
 

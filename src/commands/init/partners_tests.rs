@@ -290,6 +290,37 @@ fn removal_changes_only_the_set_and_the_peers_until_the_next_run() {
 }
 
 #[test]
+fn validators_that_are_gone_for_good_are_not_told_to_keep_voting() {
+    for (flags, expected, unexpected) in [
+        ("", "keep voting", "Recover from a halt"),
+        ("--gone-for-good", "Recover from a halt", "keep voting"),
+    ] {
+        let output = Parties::two().init(&format!("a --distrust b.example {flags}"));
+
+        assert!(output.contains(expected) && !output.contains(unexpected), "{output}");
+    }
+}
+
+#[test]
+fn user_is_asked_for_the_url_of_an_external_archive_until_the_file_has_it() {
+    let parties = Parties::none();
+    parties.init("a --validators 1");
+    parties.configure(
+        "a",
+        "history: { publish: Commands, commands: { get: 'cp /a/{0} {1}', put: 'cp {0} /a/{1}' } }",
+    );
+    let request = "lacks the archive of validator-1:";
+
+    let first_output = parties.init("a --home-domain a.example");
+    let file = parties.read("a/stellar.toml") + "HISTORY = 'https://a.example/history'\n";
+    parties.write("a/stellar.toml", &file);
+    let second_output = parties.init("a --home-domain a.example");
+
+    assert!(first_output.contains(request), "{first_output}");
+    assert!(!second_output.contains(request), "{second_output}");
+}
+
+#[test]
 fn joiner_that_is_left_alone_keeps_a_written_set() {
     let parties = Parties::two();
 
@@ -317,6 +348,7 @@ fn added_validator_enters_the_own_files_and_a_newer_file_replaces_the_older() {
         output.contains("send the new") && output.contains("validator-3-partners"),
         "{output}"
     );
+    assert!(output.contains("stellar-operator wait --namespace stellar"), "{output}");
     assert!(parties.read("b/stellar.toml").contains("# mine"));
     assert_eq!(parties.set("a").entry_count(), 7);
     assert_eq!(parties.set("a"), parties.set("b"));
@@ -514,6 +546,10 @@ fn network_that_only_one_party_can_run_is_not_shared() {
         parties.assert_refused(&format!("{flags} --home-domain a.example"), expected);
     }
 
+    parties.assert_refused(
+        "new --quickstart --home-domain a.example --root-is-locked",
+        "--quickstart",
+    );
     parties.init("open --home-domain a.example --root-is-locked");
     parties.init("open --add-validator");
 }

@@ -62,7 +62,7 @@ fn edit(directory: &mut Directory, display_path: &str, request: &Request) -> Res
     Ok(outcome.before_apply(display_path) + &apply + &outcome.after_apply(display_path))
 }
 
-fn wait_command(directory: &Directory) -> Result<String, DirectoryError> {
+pub(super) fn wait_command(directory: &Directory) -> Result<String, DirectoryError> {
     let kustomization = directory.kustomization()?;
     let namespace = kustomization["namespace"].as_str().unwrap_or(NAMESPACE);
     let command = format!(

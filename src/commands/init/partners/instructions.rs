@@ -14,9 +14,12 @@ pub(crate) struct Outcome {
     pub(super) plan: Plan,
     /// The name of each Service, and the address that must lead to it.
     pub(super) endpoints: Vec<(String, String)>,
+    /// The names of the own validators whose external archive is missing from `stellar.toml`.
+    pub(super) unlisted_archives: Vec<String>,
     /// The names of the own validators that the manifests suspend.
     pub(super) suspended: Vec<String>,
     pub(super) is_joining: bool,
+    pub(super) is_gone_for_good: bool,
     pub(super) was_shared: bool,
     /// Whether the own `stellar.toml` has changed.
     pub(super) has_new_file: bool,
@@ -75,13 +78,14 @@ impl Outcome {
         }
         if !self.plan.losses.is_empty() {
             let names = self.plan.losses.join(", ");
-            text += &paragraph(
-                &format!(
-                    "The set loses {names}. They should keep voting, with the set that they have, until every party \
-                     has dropped them. Then they must stop: if they drop you instead, the network splits."
-                ),
-                &[],
-            );
+            let advice = if self.is_gone_for_good {
+                "If they go on without you, the network splits. If it has halted without them, it loads no new set by \
+                 itself: do not wait for a rollout, but follow docs/partners.md, \"Recover from a halt\"."
+            } else {
+                "They should keep voting, with the set that they have, until every party has dropped them. Then they \
+                 must stop: if they drop you instead, the network splits."
+            };
+            text += &paragraph(&format!("The set loses {names}. {advice}"), &[]);
         }
         text
     }
@@ -133,6 +137,14 @@ impl Outcome {
                 .map(|(service, host)| format!("{service}  {host}"));
             let title = format!("Point these names at the Services, or write other addresses into {file}:");
             text += &paragraph(&title, &rows.collect::<Vec<_>>());
+        }
+
+        if !self.unlisted_archives.is_empty() {
+            let names = self.unlisted_archives.join(", ");
+            let request = format!(
+                "{file} lacks the archive of {names}: add its URL as HISTORY, so that other parties can catch up from it."
+            );
+            text += &paragraph(&request, &[]);
         }
 
         let trust = "stellar-operator init DIRECTORY --trust stellar.toml".to_owned();

@@ -23,6 +23,7 @@ use crate::commands::check::placeholders::{FILL_IN, has_placeholder};
 use crate::commands::import::input::InputError;
 use crate::core_config::ConfigError;
 use crate::core_config::quorum::step::UnsafeStep;
+use crate::labels;
 pub(super) use instructions::Outcome;
 use own::OwnValidators;
 pub(super) use party::Party;
@@ -160,11 +161,13 @@ pub(super) fn update(directory: &mut Directory, request: &Request) -> Result<Out
     let source_ranges = directory.text(SOURCE_RANGES)?.unwrap_or_default();
     Ok(Outcome {
         endpoints: own.endpoints(&own_party),
+        unlisted_archives: own.unlisted_archives(&own_party),
         suspended: own.suspended().map(|validator| validator.name.clone()).collect(),
         own: own_party,
         partners,
         plan,
         is_joining: request.is_joining,
+        is_gone_for_good: request.is_gone_for_good,
         was_shared,
         has_new_file,
         has_new_manifests: has_new_services || has_new_patch || !was_shared,
@@ -200,9 +203,12 @@ fn add_to_kustomization(directory: &mut Directory, stem: &str) -> Result<(), Dir
     if !array_items(&directory.kustomization()?["resources"]).any(|resource| resource == SERVICES) {
         directory.add_list_item(&name, "resources", SERVICES)?;
     }
+
+    let nodes = format!("{stem}-.*");
+    let services = labels::partners_service_name(&nodes);
     for (path, target) in [
-        (SOURCE_RANGES, format!("kind: Service, name: {stem}-.*-partners")),
-        (QUORUM_PATCH, format!("kind: StellarNode, name: {stem}-.*")),
+        (SOURCE_RANGES, format!("kind: Service, name: {services}")),
+        (QUORUM_PATCH, format!("kind: StellarNode, name: {nodes}")),
     ] {
         if !has_patch(directory, path)? {
             directory.add_list_item(&name, "patches", &format!("{{ target: {{ {target} }}, path: {path} }}"))?;

@@ -61,10 +61,6 @@ impl OwnValidator {
         format!("validator-{}", self.number)
     }
 
-    fn service_name(&self) -> String {
-        labels::partners_service_name(&self.name)
-    }
-
     /// Returns a `[[VALIDATORS]]` entry with the default addresses.
     fn entry(&self, domain: &str) -> String {
         let host = format!("core-{}.{domain}", self.number);
@@ -181,9 +177,24 @@ impl OwnValidators {
     pub(super) fn endpoints(&self, party: &Party) -> Vec<(String, String)> {
         let endpoints = self.all.iter().filter_map(|validator| {
             let entry = party.validators.iter().find(|entry| entry.key == validator.key)?;
-            Some((validator.service_name(), entry.host.clone()?))
+            Some((labels::partners_service_name(&validator.name), entry.host.clone()?))
         });
         endpoints.collect()
+    }
+
+    /// Returns the names of the validators that publish an external archive whose URL `party` lacks.
+    pub(super) fn unlisted_archives(&self, party: &Party) -> Vec<String> {
+        let is_listed = |key: &str| {
+            party
+                .validators
+                .iter()
+                .any(|entry| entry.key == key && entry.archive.is_some())
+        };
+        self.all
+            .iter()
+            .filter(|validator| validator.publishes() == Publish::Commands && !is_listed(&validator.key))
+            .map(|validator| validator.name.clone())
+            .collect()
     }
 
     /// Makes `stellar.toml` list exactly these validators, and keeps the user's edits. Also returns whether it changed.
@@ -242,7 +253,7 @@ impl OwnValidators {
         let old_services = directory.documents(SERVICES)?;
 
         for validator in &self.all {
-            let name = validator.service_name();
+            let name = labels::partners_service_name(&validator.name);
             let port = validator.config.peer_port();
             if let Some(service) = old_services.iter().find(|service| service["metadata"]["name"] == name)
                 && let Some(entry) = listed.iter().find(|entry| entry.key == validator.key)
