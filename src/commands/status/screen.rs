@@ -8,6 +8,7 @@ use super::summary::{Row, Summary, Verdict};
 use crate::commands::peers::table::{COMPACT_GAP, align_columns, is_wider};
 use crate::commands::problems;
 use crate::util::terminal::Terminal;
+use crate::util::text::truncate;
 use crate::util::wrap::wrap;
 
 const GOOD: Style = AnsiColor::Green.on_default();
@@ -16,6 +17,9 @@ const BAD: Style = AnsiColor::Red.on_default();
 
 /// The width of a detail's label, with the gap after it.
 const LABEL_WIDTH: usize = 9;
+
+/// How much the table shows of an outside validator's name and domain, which another party chooses.
+const MAX_OUTSIDE_WIDTH: usize = 32;
 
 /// Returns the screen, with colour codes. Without a terminal, no line is wrapped.
 pub(super) fn render(summaries: &[Summary], terminal: Option<Terminal>) -> String {
@@ -92,7 +96,13 @@ fn table_with<'a>(rows: &'a [Row], shorten: impl Fn(&'a str) -> &'a str) -> Stri
         };
         let state = format!("{style}{}{style:#}", row.state);
         let version = row.version.as_deref().map_or("-", &shorten);
-        let cells = [&row.name, &state, &row.age, version, &row.note];
+        let limit = if row.is_outsider() {
+            MAX_OUTSIDE_WIDTH
+        } else {
+            usize::MAX
+        };
+        let [name, note] = [&row.name, &row.note].map(|text| truncate(text.clone(), limit));
+        let cells = [&name, &state, &row.age, version, &note];
         lines.push(cells.map(str::to_owned).to_vec());
     }
     align_columns(&lines, &mut Vec::new(), COMPACT_GAP)

@@ -93,8 +93,11 @@ impl Node {
         let is_new = self
             .starting_since
             .is_some_and(|since| now.duration_since(since) < MAX_START_TIME);
-        let is_catching_up = self.ledger.is_some_and(|ledger| ledger.is_catching_up);
-        (is_new || is_catching_up) && !self.is_ready && !self.has_voted
+        (is_new || self.is_catching_up()) && !self.is_ready && !self.has_voted
+    }
+
+    fn is_catching_up(&self) -> bool {
+        !self.is_ready && self.ledger.is_some_and(|ledger| ledger.is_catching_up)
     }
 
     fn has_changed_recently(&self, now: Timestamp) -> bool {
@@ -227,7 +230,7 @@ fn decide(network: &Network, now: Timestamp) -> Verdict {
         .any(|node| node.is_down() && (node.has_voted || node.is_ready));
     let has_lost_quorum = has_no_quorum && !is_recovering && (lacks_voter || lacks_outsider);
     let is_degraded = |node: &Node| {
-        let is_expected = node.restart == Some(Restart::Running) || node.is_starting(now);
+        let is_expected = node.restart == Some(Restart::Running) || node.is_starting(now) || node.is_catching_up();
         (node.is_down() && !is_expected) || missing_members_problem(node).is_some()
     };
     let has_only_stopped_validators =

@@ -102,6 +102,13 @@ impl Node {
         (self.has_voted, self.starting_since) = (false, ago(seconds_ago));
     }
 
+    fn catch_up(&mut self) {
+        self.ledger = ledger(900).map(|ledger| Ledger {
+            is_catching_up: true,
+            ..ledger
+        });
+    }
+
     fn add_problem(&mut self, severity: Severity, reason: &str, message: &str) {
         self.problems.push(Problem::new(severity, reason, message));
     }
@@ -118,7 +125,7 @@ fn screen_after(change: Change, width: usize) -> String {
 #[test]
 fn verdict_is_never_better_than_the_evidence() {
     #[rustfmt::skip]
-    let cases: [(&str, Change, &str); 32] = [
+    let cases: [(&str, Change, &str); 35] = [
         ("healthy", |_| {}, "Healthy: 4 of 4 validators vote, and 1 can fail."),
         ("outside quorum", |n| n.tolerance = Tolerance::Unknown, "Healthy: 4 of 4 validators in this namespace vote."),
         ("no access to ledgers", |n| n.change_validators(|node| node.ledger = None), "Healthy: 4 of 4"),
@@ -131,8 +138,12 @@ fn verdict_is_never_better_than_the_evidence() {
         ("first start", |n| n.change_validators(|node| node.start_anew(10)), "Starting: no validator votes."),
         ("long catch-up", |n| n.change_validators(|node| {
             node.start_anew(3600);
-            node.ledger = ledger(900).map(|ledger| Ledger { is_catching_up: true, ..ledger });
+            node.catch_up();
         }), "Starting: no validator votes."),
+        ("former voter catches up", |n| n.lose_validator(10).catch_up(), "Starting: 3 of 4"),
+        ("restarted voter catches up", |n| n.restart_first_validator().catch_up(), "Rolling out: 3 of 4"),
+        ("all former voters catch up", |n| n.change_validators(|node| node.go_down(10).catch_up()),
+            "Halted: no validator votes."),
         ("partners are a quorum", |n| {
             n.has_quorum_outside = true;
             n.change_validators(|node| _ = node.go_down(10));
@@ -200,6 +211,25 @@ fn message_is_shown_if_the_user_must_act_or_the_wait_is_long() {
         let screen = screen_after(change, 200);
 
         assert_eq!(screen.matches(text).count(), count, "{case}:\n{screen}");
+    }
+}
+
+#[test]
+fn note_says_catching_up_unless_stellar_core_denies_it() {
+    #[rustfmt::skip]
+    let cases: [(&str, Change, &str); 3] = [
+        ("catching up", |n| n.nodes[0].catch_up(), "CatchingUp"),
+        ("waiting for a quorum", |n| n.nodes[0].ledger = ledger(900), ""),
+        ("no access to ledgers", |_| {}, "CatchingUp"),
+    ];
+    for (case, change, expected) in cases {
+        let mut network = healthy_network();
+        network
+            .lose_validator(10)
+            .add_problem(Waiting, "CatchingUp", "the cause");
+        change(&mut network);
+
+        assert_eq!(summarise(&network, NOW).rows[0].note, expected, "{case}");
     }
 }
 

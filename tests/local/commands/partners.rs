@@ -131,6 +131,26 @@ async fn json_has_the_verdict_and_exactly_the_documented_fields() {
 }
 
 #[tokio::test]
+async fn long_domain_is_shortened_in_the_table_but_not_in_json() {
+    let cluster = cluster_with_partners(PRIVATE, 0).await;
+    let domain = "stellar.payments.subsidiary.of.a.large.partner.example";
+    for node in &mut cluster.content().objects {
+        if let Some(Value::String(quorum_set)) = node.pointer_mut("/spec/validatorConfig/quorumSet") {
+            *quorum_set = quorum_set.replace("b.example", domain);
+        }
+    }
+
+    let screen = assert_screen("table", "Healthy", "…", async || {
+        cluster.on_terminal("status").await.1
+    })
+    .await;
+    let json = cluster.piped("status -o json").await;
+
+    assert!(screen.lines().all(|line| line.chars().count() <= 80), "{screen}");
+    assert!(json.contains(domain), "{json}");
+}
+
+#[tokio::test]
 async fn public_network_names_no_missing_validator_of_another_organisation() {
     let cluster = cluster_with_partners("testnet", 2).await;
 

@@ -13,8 +13,8 @@ use crate::util::text::{plain, truncate};
 /// How much of a key stands in for a validator without a name.
 const SHORT_KEY_LENGTH: usize = 12;
 
-/// The limit for a name or a domain, with which the table still fits a terminal.
-const MAX_NAME_LENGTH: usize = 32;
+/// The limit for a name or a domain. No valid domain is longer.
+const MAX_NAME_LENGTH: usize = 253;
 
 /// A trusted validator that does not run in this namespace. Its texts are sanitised.
 #[derive(Clone, Debug, Default)]

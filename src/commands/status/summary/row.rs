@@ -10,6 +10,9 @@ use crate::commands::status::facts::{Kind, Node, Outsider, Restart};
 use crate::controller::model::conditions::{Ready, Voting};
 use crate::controller::model::severity::Severity;
 
+/// The kind of an outside validator.
+const OUTSIDE: &str = "outside";
+
 /// The serialised field names are part of the JSON format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Row {
@@ -63,7 +66,7 @@ impl Row {
     pub(super) fn for_outsider(outsider: &Outsider) -> Self {
         Self {
             name: outsider.name.clone(),
-            kind: "outside",
+            kind: OUTSIDE,
             state: match outsider.is_heard {
                 Some(true) => "voting",
                 Some(false) => "not heard",
@@ -73,8 +76,12 @@ impl Row {
             since: None,
             age: "-".to_owned(),
             version: None,
-            note: outsider.domain.clone().unwrap_or_else(|| "outside".to_owned()),
+            note: outsider.domain.clone().unwrap_or_else(|| OUTSIDE.to_owned()),
         }
+    }
+
+    pub(crate) fn is_outsider(&self) -> bool {
+        self.kind == OUTSIDE
     }
 }
 
@@ -92,10 +99,7 @@ fn note(node: &Node, now: Timestamp) -> String {
         };
     }
 
-    // For a node that is down, these reasons only repeat the state.
-    let obvious: [&str; 2] = [Voting::PodNotReady.into(), Ready::PodsNotReady.into()];
-    let is_informative = |problem: &&Problem| node.is_up() || !obvious.contains(&problem.reason.as_str());
-    let note = match problem.filter(is_informative) {
+    let note = match problem.filter(|problem| is_informative(problem, node)) {
         Some(problem) if problem.severity == Severity::NeedsUser => &problem.reason,
         _ if node.is_unseen => "NotSeen",
         _ if node.is_ready && !node.is_up() => "out of sync",
@@ -107,4 +111,15 @@ fn note(node: &Node, now: Timestamp) -> String {
         None => "",
     };
     note.to_owned()
+}
+
+fn is_informative(problem: &Problem, node: &Node) -> bool {
+    // The operator also gives this reason to a validator that waits for a quorum. stellar-core knows the difference.
+    if node.kind == Kind::Validator && problem.reason == <&str>::from(Voting::CatchingUp) {
+        return node.ledger.is_none_or(|ledger| ledger.is_catching_up);
+    }
+
+    // For a node that is down, these reasons only repeat the state.
+    let obvious: [&str; 2] = [Voting::PodNotReady.into(), Ready::PodsNotReady.into()];
+    node.is_up() || !obvious.contains(&problem.reason.as_str())
 }
