@@ -84,7 +84,7 @@ impl Lister<'_> {
         let friendbot_names = friendbots
             .iter()
             .filter_map(|friendbot| friendbot.metadata.name.as_ref());
-        let by_name = friendbot_names.map(|name| ListParams::default().fields(&format!("metadata.name={name}")));
+        let by_name = friendbot_names.map(|name| with_name(name));
         let queries: Vec<ListParams> = by_name.chain(ours.clone()).collect();
         let deployments = self.add::<Deployment>(&queries, |_| true).await;
 
@@ -95,7 +95,13 @@ impl Lister<'_> {
 
         let queries = [with_labels(labels::OURS), with_labels(labels::JOINED)];
         let stateful_sets = self.add::<StatefulSet>(&queries, |_| true).await;
-        self.add::<Service>(&ours, |_| true).await;
+
+        // The Services for partners come from `init`, so they have no label of ours.
+        let for_partners = node_names
+            .iter()
+            .map(|node| with_name(&labels::partners_service_name(node)));
+        let queries: Vec<ListParams> = ours.clone().into_iter().chain(for_partners).collect();
+        self.add::<Service>(&queries, |_| true).await;
         self.add::<ConfigMap>(&ours, |_| true).await;
         self.add::<PodDisruptionBudget>(&ours, |_| true).await;
 
@@ -181,6 +187,10 @@ fn trim(mut object: DynamicObject) -> Value {
 
 fn with_labels(selector: &str) -> ListParams {
     ListParams::default().labels(selector)
+}
+
+fn with_name(name: &str) -> ListParams {
+    ListParams::default().fields(&format!("metadata.name={name}"))
 }
 
 fn name_of(object: &Value) -> &str {

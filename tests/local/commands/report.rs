@@ -43,6 +43,10 @@ async fn report_has_the_whole_network_and_none_of_its_secrets() {
         let event = json!({ "kind": "Event", "metadata": { "name": name }, "involvedObject": { "name": name } });
         cluster.content().objects.push(event);
     }
+    for name in ["validator-1-partners", "shop-partners"] {
+        let service = json!({ "kind": "Service", "metadata": { "name": name } });
+        cluster.content().objects.push(service);
+    }
 
     let (_, files) = report(&cluster).await;
 
@@ -54,12 +58,14 @@ async fn report_has_the_whole_network_and_none_of_its_secrets() {
         ("objects/stellarnodes.json", "\"validator-4\""),
         ("objects/deployments.json", "\"friendbot\""),
         ("objects/persistentvolumeclaims.json", "\"rpc-data\""),
+        ("objects/services.json", "\"validator-1-partners\""),
         ("objects/events.json", "\"validator-1-0\""),
         ("logs/validator-2-0/render-config.log", "started"),
     ] {
         assert!(files.get(path).expect(path).contains(text), "{path}: {}", files[path]);
     }
     assert!(!files["objects/events.json"].contains("shop"));
+    assert!(!files["objects/services.json"].contains("shop"));
     for (path, text) in &files {
         for secret in [passphrase, root_seed.as_str(), "hunter2", "\u{1b}"] {
             assert!(!text.contains(secret), "{path} has {secret}");
