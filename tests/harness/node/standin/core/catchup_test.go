@@ -66,6 +66,26 @@ func TestAwayForFourteenLedgersIsNeverBackWithoutAnArchive(t *testing.T) {
 	last.behind(n.nodes[0], 6)
 }
 
+func TestFailedDownloadsAreCounted(t *testing.T) {
+	n := newNetwork(t, 4, 4)
+	for _, m := range n.nodes {
+		m.archive(n.empty(), false)
+	}
+	n.up()
+	last := n.nodes[3]
+	last.grows(2)
+	failures := func() string { return last.get("metrics?enable=history.get.failure") }
+	if !strings.Contains(failures(), `"count":0`) {
+		t.Errorf("before any download: %s", failures())
+	}
+	last.away(14, n.nodes[0])
+	last.start()
+	eventually(t, 3*patience, "a download fails", func() bool {
+		text := failures()
+		return strings.Contains(text, `"count":`) && !strings.Contains(text, `"count":0`)
+	})
+}
+
 func TestMoreSlotsAloneDoNotHelpWithParallelApply(t *testing.T) {
 	n := quiet(t, "MAX_SLOTS_TO_REMEMBER=120")
 	n.nodes[3].away(15, n.nodes[0])

@@ -309,6 +309,7 @@ func (n *node) metrics(q query) string {
 		count int
 	}
 	counts := []metric{
+		{"history.get.failure", int(failedDownloads.Load())},
 		{"history.publish.failure", n.unpublished},
 		{"history.publish.success", n.published},
 		{"ledger.ledger.num", int(n.s.LCL.Seq)},

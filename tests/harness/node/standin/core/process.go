@@ -5,7 +5,11 @@ import (
 	"errors"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 )
+
+// failedDownloads is stellar-core's meter history.get.failure (GetRemoteFileWork::onFailureRaise).
+var failedDownloads atomic.Int64
 
 // runCommand runs a command line as stellar-core does: without a shell, split at white space, found in PATH. Its output
 // goes into the log. An empty line succeeds at once.
@@ -52,6 +56,7 @@ func (a archive) getFile(ctx context.Context, remote, local string) error {
 		return err
 	}
 	if err := runCommand(ctx, line); err != nil {
+		failedDownloads.Add(1)
 		warning("History", "Could not download file: archive %s maybe missing file %s", a.name, remote)
 		return err
 	}
