@@ -16,7 +16,8 @@ use crate::peers::NodeId;
 
 /// A validator that may be the reason why its group is halted, with its problem.
 ///
-/// Of several suspects the least is named, so that the cache's order has no effect (rule R6).
+/// Of several suspects the least is named, so that the cache's order has no effect (rule R6). The order of the
+/// variants matters: a partition is named before a broken validator.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Suspect<'a> {
     /// The network resumes by itself once its validators can connect.
