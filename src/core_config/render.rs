@@ -242,7 +242,7 @@ fn database_problem(database: &str) -> Option<String> {
         );
     }
 
-    if let Some(keywords) = database.strip_prefix("postgresql://")
+    if let Some(("postgresql" | "postgres", keywords)) = database.split_once("://")
         && !postgres::is_well_formed(keywords)
     {
         return Some(postgres::MALFORMED.to_owned());

@@ -9,19 +9,17 @@ const SCHEMES: [&str; 2] = ["postgresql://", "postgres://"];
 const SERVICE_HEADER: &str = "[core]\n";
 
 /// The error for keywords that are not [well formed](is_well_formed).
-pub(crate) const MALFORMED: &str = "the database's connection string cannot be read: write a / in a URI's password as \
-    %2F, and put single quotes around a keyword's value that has a space";
+pub(crate) const MALFORMED: &str = "the database's connection string cannot be read: write /, ? and @ in a URI's password \
+    as %2F, %3F and %40, and put single quotes around a keyword's value that has a space";
 
 /// Converts a connection URI to keywords, for example `postgresql://core@db` to `host=db user=core`.
 ///
 /// The URI is split as by libpq's `conninfo_uri_parse_options`, which differs from other URI parsers. Returns `None` if
-/// the input is not a URI, or if a decoded value is not UTF-8.
+/// the input is not a URI, if a decoded value is not UTF-8, or if a part of the password would become another setting.
 pub(crate) fn keywords(uri: &str) -> Option<String> {
     let rest = SCHEMES.iter().find_map(|scheme| uri.strip_prefix(scheme))?;
 
-    // stellar-core's own format starts with the scheme too, but is not a URI: `postgresql://host=db user=core`.
-    let first_component = rest.split([':', '/', '@', '?']).next().unwrap_or_default();
-    if first_component.contains('=') {
+    if has_keywords(rest) {
         return None;
     }
 
@@ -29,6 +27,13 @@ pub(crate) fn keywords(uri: &str) -> Option<String> {
     let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (addresses, database) = rest.split_once('/').unwrap_or((rest, ""));
+
+    // An `@` that should have ended the password shows that a `/` or `?` has cut it short.
+    let is_cut_by_slash = user_info.is_empty() && addresses.contains(':') && database.contains('@');
+    let mut query_keywords = query.split('&').filter_map(|pair| pair.split('=').next());
+    if is_cut_by_slash || query_keywords.any(|keyword| keyword.contains('@')) {
+        return None;
+    }
 
     let (hosts, ports): (Vec<&str>, Vec<&str>) = addresses.split(',').map(host_and_port).unzip();
     let host = hosts.join(",");
@@ -52,13 +57,31 @@ pub(crate) fn keywords(uri: &str) -> Option<String> {
     for (keyword, value) in components.chain(parameters) {
         let keyword = percent_decode_str(keyword).decode_utf8().ok()?;
         let value = percent_decode_str(value).decode_utf8().ok()?;
-        pairs.push(match (&*keyword, &*value) {
+        let (keyword, value) = match (&*keyword, &*value) {
             // JDBC's spelling, which libpq accepts only in a URI.
-            ("ssl", "true") | ("requiressl", "1") => format_pair("sslmode", "require"),
-            _ => format_pair(&keyword, &value),
-        });
+            ("ssl", "true") => ("sslmode", "require"),
+            (keyword, value) => current_spelling(keyword, value),
+        };
+        pairs.push(format_pair(keyword, value));
     }
     Some(pairs.join(" "))
+}
+
+/// Recognises stellar-core's own format, which follows the scheme too: `postgresql://host=db user=core`.
+fn has_keywords(text: &str) -> bool {
+    let first_component = text.split([':', '/', '@', '?']).next().unwrap_or_default();
+    // A user's name may contain a `=`.
+    let has_password = split_user_info(text).0.contains(':') && !text.contains(char::is_whitespace);
+    first_component.contains('=') && !has_password
+}
+
+/// Translates `requiressl` as libpq does. A service file may not have that keyword.
+fn current_spelling<'a>(keyword: &'a str, value: &'a str) -> (&'a str, &'a str) {
+    match keyword {
+        "requiressl" if value.starts_with('1') => ("sslmode", "require"),
+        "requiressl" => ("sslmode", "prefer"),
+        _ => (keyword, value),
+    }
 }
 
 /// Splits a URI without its scheme into the user with the password, and the rest.
@@ -92,7 +115,11 @@ pub(crate) fn is_well_formed(keywords: &str) -> bool {
 /// Returns `None` if an `=` or a closing quote is missing. The keywords themselves are not checked.
 pub(crate) fn service_file(keywords: &str) -> Option<String> {
     // Reverse the order: for a repeated keyword, the last value wins in a string, but the first wins in a file.
-    let pairs = parse_keywords(keywords)?.into_iter().rev();
+    let pairs = parse_keywords(keywords)?;
+    let pairs = pairs
+        .iter()
+        .rev()
+        .map(|(keyword, value)| current_spelling(keyword, value));
     let lines: String = pairs.map(|(keyword, value)| format!("{keyword}={value}\n")).collect();
     Some(format!("{SERVICE_HEADER}{lines}"))
 }
@@ -157,6 +184,7 @@ mod tests {
             ("dbname=a  host = db dbname=b", Some("dbname=b\nhost=db\ndbname=a\n")),
             (r"password='p= \'w' user=a\ b", Some("user=a b\npassword=p= 'w\n")),
             ("host=db\tuser=a\r\ndbname=b\n", Some("dbname=b\nuser=a\nhost=db\n")),
+            ("requiressl=1", Some("sslmode=require\n")),
             ("password='open", None),
             ("host=db core", None),
         ] {
@@ -167,15 +195,20 @@ mod tests {
 
     #[test]
     fn password_that_spills_into_another_setting_is_not_well_formed() {
-        let from_uri = keywords("postgresql://core:wal/nut@db/core").unwrap();
-
-        for (keywords, expected) in [
+        for (text, expected) in [
             ("host=a,b port=1,2 password='wal nut'", true),
-            (from_uri.as_str(), false),
             ("password=wal nut", false),
             ("password=wal nut host=db", false),
+            ("core:wal%2Fnut@db/core", true),
+            ("core:wal/nut@db/core", false),
+            ("core:/walnut@db/core", false),
+            ("core:123/nut@db/core?sslmode=require", false),
+            ("core:123?wal/nut@db/core", false),
+            ("core:wal@nu?t@db/core", false),
         ] {
-            assert_eq!(is_well_formed(keywords), expected, "{keywords}");
+            let converted = keywords(&format!("postgresql://{text}"));
+
+            assert_eq!(is_well_formed(converted.as_deref().unwrap_or(text)), expected, "{text}");
         }
     }
 
@@ -224,6 +257,9 @@ mod tests {
             ("postgresql://%2Frun%2Fpg/d", Some("host=/run/pg dbname=d")),
             // libpq would look for the host `q@db`.
             ("postgresql://a:p@q@db", Some("host=db user=a password=p@q")),
+            ("postgresql://db?requiressl=0", Some("host=db sslmode=prefer")),
+            ("postgresql://a=b:c@db", Some("host=db user=a=b password=c")),
+            ("postgresql://a@db:1/d@e", Some("host=db port=1 dbname=d@e user=a")),
             ("postgresql://a:%ff@db/d", None),
             ("postgresql://dbname=core host=db user=core password=a", None),
             ("postgresql://dbname=core host=/run user=core password=a@b", None),
