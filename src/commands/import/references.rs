@@ -83,7 +83,12 @@ pub(super) fn update(names: &NewNames, node: &mut ImportedNode) {
     }
 
     for variable in array_items(&node.spec["env"]).to_vec() {
-        if variable["value"].as_str().is_some_and(|value| names.has_changed(value)) {
+        let value = variable["value"].as_str().unwrap_or_default();
+        let path = variable["valueFrom"]["fieldRef"]["fieldPath"]
+            .as_str()
+            .unwrap_or_default();
+        let mut words = value.split([',', '=']).chain(path.split(['/', '\'']));
+        if words.any(|word| names.has_changed(word)) {
             note_possible_reference(variable["name"].as_str().unwrap_or_default(), node);
         }
     }
@@ -160,7 +165,9 @@ fn update_annotation(key: &str, value: Value, names: &NewNames, node: &mut Impor
     }
 
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
-    let mut words = key.split(is_separator).chain(text.split(is_separator));
+    // Fluent Bit appends a container's name to the key.
+    let suffixes = subject.match_indices('-').map(|(index, _)| &subject[index + 1..]);
+    let mut words = key.split(is_separator).chain(suffixes).chain(text.split(is_separator));
     if words.any(|word| names.has_changed(word)) {
         note_possible_reference(key, node);
     }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::fixtures::{Manifests, PATHS, assert_contains, assert_not_contains, try_import};
+use super::fixtures::{Manifests, PATHS, assert_contains, assert_not_contains, core_config, try_import};
 
 /// The containers are `core` and `exporter`. The ledger is on `disk`, and the operator reserves the name `tmp`.
 fn old_pod() -> Manifests {
@@ -100,6 +100,33 @@ fn variable_with_a_password_keeps_its_value() {
 }
 
 #[test]
+fn validator_with_an_own_image_is_imported_although_it_mentions_a_captive_core() {
+    let mut manifests = with_env(json!([{ "name": "ENABLE_CAPTIVE_CORE", "value": "false" }]));
+    manifests.pod()["containers"].as_array_mut().unwrap().truncate(1);
+    manifests.pod()["containers"][0]["image"] = json!("example.org/own:27.1.0");
+
+    assert_eq!(manifests.import().spec()["nodeType"], "Validator");
+}
+
+#[test]
+fn possible_reference_to_the_old_container_gets_a_note() {
+    let path = "metadata.annotations['container.apparmor.security.beta.kubernetes.io/core']";
+    let mut manifests = with_env(json!([
+        { "name": "PROFILE", "valueFrom": { "fieldRef": { "fieldPath": path } } },
+        { "name": "ATTRIBUTES", "value": "team=a,k8s.container.name=core" },
+        { "name": "UNRELATED", "value": "hardcore" },
+    ]));
+    manifests.set["spec"]["template"]["metadata"]["annotations"] = json!({ "fluentbit.io/parser-core": "json" });
+
+    let output = manifests.import();
+
+    for setting in ["PROFILE", "ATTRIBUTES", "fluentbit.io/parser-core"] {
+        output.assert_printed(&format!("{setting} seems to name"));
+    }
+    output.assert_not_printed("UNRELATED seems");
+}
+
+#[test]
 fn captive_core_never_becomes_a_validator() {
     for (case, container) in [
         ("image", json!({ "image": "stellar/stellar-horizon:27.0.0" })),
@@ -115,6 +142,8 @@ fn captive_core_never_becomes_a_validator() {
             "variable",
             json!({ "env": [{ "name": "CAPTIVE_CORE_CONFIG_PATH", "value": "/config" }] }),
         ),
+        ("container's name", json!({ "name": "horizon" })),
+        ("ingestion", json!({ "env": [{ "name": "INGEST", "value": "true" }] })),
         (
             "ConfigMap",
             json!({ "envFrom": [{ "configMapRef": { "name": "env" } }] }),
@@ -126,7 +155,8 @@ fn captive_core_never_becomes_a_validator() {
             .others
             .push(json!({ "kind": "ConfigMap", "metadata": { "name": "env" }, "data": data }));
         manifests.pod()["containers"][0]["image"] = json!("example.org/own:27.1.0");
-        assert_eq!(manifests.import().spec()["nodeType"], "Validator", "{case}");
+        let config = core_config(PATHS).replace("NODE_IS_VALIDATOR=true", "");
+        manifests.config_map["data"]["stellar-core.cfg"] = json!(config);
         json_patch::merge(&mut manifests.pod()["containers"][0], &container);
 
         let error = try_import(&[&manifests.text()], &[]).unwrap_err();

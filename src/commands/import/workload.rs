@@ -8,6 +8,7 @@ use std::path::Path;
 use serde_json::{Map, Value};
 
 use super::node::{array_items, find_by_name, name_of, pod_spec};
+use crate::core_config::parse_untrusted;
 use crate::kubernetes::core_container;
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
@@ -15,7 +16,10 @@ use crate::util::json::Json;
 
 const DEFAULT_CONFIG_NAME: &str = "stellar-core.cfg";
 
-/// The programs that run a captive core, as their images and commands are named.
+/// Settings that Horizon or RPC has, and stellar-core does not.
+const CAPTIVE_CORE_SETTINGS: [&str; 2] = ["INGEST", "HISTORY_ARCHIVE_URLS"];
+
+/// The programs that run a captive core, as their images, containers and commands are named.
 const CAPTIVE_CORE_HOSTS: [&str; 6] = [
     "stellar-horizon",
     "horizon",
@@ -116,7 +120,15 @@ impl<'a> Workload<'a> {
             Ok(_) => std::slice::from_ref(self.core_container()),
             Err(_) => array_items(&self.pod["containers"]),
         };
-        !containers.iter().any(has_core_image) && containers.iter().any(|one| self.hosts_captive_core(one))
+        let is_own_core = containers.iter().any(has_core_image) || self.has_config_of_validator();
+        !is_own_core && containers.iter().any(|one| self.hosts_captive_core(one))
+    }
+
+    /// A captive core never validates.
+    fn has_config_of_validator(&self) -> bool {
+        let text = self.config.as_ref().map_or("", |config| config.text);
+        let config = parse_untrusted("the config", text).unwrap_or_default();
+        config.get("NODE_IS_VALIDATOR").and_then(toml::Value::as_bool) == Some(true)
     }
 
     fn hosts_captive_core(&self, container: &Value) -> bool {
@@ -130,11 +142,13 @@ impl<'a> Workload<'a> {
         let paths = words.iter().filter(|word| !word.contains("://"));
         let mut programs = paths
             .filter_map(|path| path.rsplit('/').next())
-            .chain(image_name(container));
+            .chain(image_name(container))
+            .chain(container["name"].as_str());
 
-        let mut settings = self.variable_names(container).into_iter().chain(words.iter().copied());
+        let settings = self.variable_names(container).into_iter().chain(words.iter().copied());
+        let mut settings = settings.map(|setting| setting.to_uppercase().replace('-', "_"));
         programs.any(|program| CAPTIVE_CORE_HOSTS.contains(&program))
-            || settings.any(|setting| setting.to_uppercase().replace('-', "_").contains("CAPTIVE_CORE"))
+            || settings.any(|name| name.contains("CAPTIVE_CORE") || CAPTIVE_CORE_SETTINGS.contains(&name.as_str()))
     }
 
     /// Returns the names of a container's variables, including those from the file's ConfigMaps.
