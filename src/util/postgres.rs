@@ -8,6 +8,12 @@ const SCHEMES: [&str; 2] = ["postgresql://", "postgres://"];
 
 const SERVICE_HEADER: &str = "[core]\n";
 
+/// How the keywords of libpq 18 begin, and those of SOCI, through which stellar-core calls it.
+const KEYWORD_PREFIXES: &str = "application_name authtype channel_binding client_encoding connect_timeout dbname \
+    fallback_application_name gss host keepalives krbsrvname load_balance_hosts max_protocol_version \
+    min_protocol_version oauth_ options passfile password port replication require scram_ service singlerow ssl \
+    target_session_attrs tcp_user_timeout tty user";
+
 /// The error for keywords that are not [well formed](is_well_formed).
 pub(crate) const MALFORMED: &str = "the database's connection string cannot be read: write /, ? and @ in a URI's password \
     as %2F, %3F and %40, and put single quotes around a keyword's value that has a space";
@@ -29,8 +35,9 @@ pub(crate) fn keywords(uri: &str) -> Option<String> {
     let (addresses, database) = rest.split_once('/').unwrap_or((rest, ""));
 
     // An `@` that should have ended the password shows that a `/` or `?` has cut it short.
-    let is_cut_by_slash = user_info.is_empty() && addresses.contains(':') && database.contains('@');
     let mut query_keywords = query.split('&').filter_map(|pair| pair.split('=').next());
+    let has_user = !user_info.is_empty() || query_keywords.clone().any(|keyword| keyword == "user");
+    let is_cut_by_slash = !has_user && addresses.contains(':') && database.contains('@');
     if is_cut_by_slash || query_keywords.any(|keyword| keyword.contains('@')) {
         return None;
     }
@@ -101,12 +108,22 @@ fn split_user_info(uri: &str) -> (&str, &str) {
 
 /// Returns `false` if libpq would refuse the keywords with an error that may quote a part of the password.
 pub(crate) fn is_well_formed(keywords: &str) -> bool {
-    parse_keywords(keywords).is_some_and(|pairs| {
-        pairs.iter().all(|(keyword, value)| {
-            let is_word = keyword.chars().all(|c| c.is_ascii_lowercase() || c == '_');
-            is_word && (*keyword != "port" || value.chars().all(|c| c.is_ascii_digit() || c == ','))
-        })
-    })
+    let Some(pairs) = parse_keywords(keywords) else {
+        return false;
+    };
+
+    let has_valid_syntax = pairs.iter().all(|(keyword, value)| {
+        let is_word = keyword.chars().all(|c| c.is_ascii_lowercase() || c == '_');
+        is_word && (*keyword != "port" || value.chars().all(|c| c.is_ascii_digit() || c == ','))
+    });
+
+    // An unknown word after the password may be the rest of it. Elsewhere it may be a keyword of a newer libpq.
+    let after_password = pairs.iter().skip_while(|(keyword, _)| *keyword != "password").nth(1);
+    has_valid_syntax && after_password.is_none_or(|(keyword, _)| is_known(keyword))
+}
+
+fn is_known(keyword: &str) -> bool {
+    KEYWORD_PREFIXES.split(' ').any(|prefix| keyword.starts_with(prefix))
 }
 
 /// Converts keywords to a service file that defines the service `core`. This keeps the password out of psql's
@@ -199,6 +216,10 @@ mod tests {
             ("host=a,b port=1,2 password='wal nut'", true),
             ("password=wal nut", false),
             ("password=wal nut host=db", false),
+            ("password=wal nut=7", false),
+            ("password=walnut sslmode=require", true),
+            ("db/core?password=wal&nut=7", false),
+            ("db:5432/d@e?user=core", true),
             ("core:wal%2Fnut@db/core", true),
             ("core:wal/nut@db/core", false),
             ("core:/walnut@db/core", false),
@@ -260,6 +281,7 @@ mod tests {
             ("postgresql://db?requiressl=0", Some("host=db sslmode=prefer")),
             ("postgresql://a=b:c@db", Some("host=db user=a=b password=c")),
             ("postgresql://a@db:1/d@e", Some("host=db port=1 dbname=d@e user=a")),
+            ("postgresql://db:1/d@e?user=a", Some("host=db port=1 dbname=d@e user=a")),
             ("postgresql://a:%ff@db/d", None),
             ("postgresql://dbname=core host=db user=core password=a", None),
             ("postgresql://dbname=core host=/run user=core password=a@b", None),
