@@ -109,6 +109,16 @@ fn validator_with_an_own_image_is_imported_although_it_mentions_a_captive_core()
 }
 
 #[test]
+fn image_of_horizon_is_refused_although_its_config_validates() {
+    let mut manifests = Manifests::usual();
+    manifests.pod()["containers"][0]["image"] = json!("stellar/stellar-horizon:27.0.0");
+
+    let error = try_import(&[&manifests.text()], &[]).unwrap_err();
+
+    assert_contains("image", &error, "runs the captive core");
+}
+
+#[test]
 fn possible_reference_to_the_old_container_gets_a_note() {
     let path = "metadata.annotations['container.apparmor.security.beta.kubernetes.io/core']";
     let mut manifests = with_env(json!([
@@ -157,10 +167,12 @@ fn captive_core_never_becomes_a_validator() {
         manifests.pod()["containers"][0]["image"] = json!("example.org/own:27.1.0");
         let config = core_config(PATHS).replace("NODE_IS_VALIDATOR=true", "");
         manifests.config_map["data"]["stellar-core.cfg"] = json!(config);
+        let plain = try_import(&[&manifests.text()], &[]).err().unwrap_or_default();
         json_patch::merge(&mut manifests.pod()["containers"][0], &container);
 
         let error = try_import(&[&manifests.text()], &[]).unwrap_err();
 
         assert_contains(case, &error, "runs the captive core");
+        assert_not_contains(case, &plain, "runs the captive core");
     }
 }

@@ -120,8 +120,13 @@ impl<'a> Workload<'a> {
             Ok(_) => std::slice::from_ref(self.core_container()),
             Err(_) => array_items(&self.pod["containers"]),
         };
-        let is_own_core = containers.iter().any(has_core_image) || self.has_config_of_validator();
-        !is_own_core && containers.iter().any(|one| self.hosts_captive_core(one))
+        if containers.iter().any(has_core_image) {
+            return false;
+        }
+
+        let mut images = containers.iter().filter_map(image_name);
+        images.any(|image| CAPTIVE_CORE_HOSTS.contains(&image))
+            || (!self.has_config_of_validator() && containers.iter().any(|one| self.mentions_captive_core(one)))
     }
 
     /// A captive core never validates.
@@ -131,7 +136,7 @@ impl<'a> Workload<'a> {
         config.get("NODE_IS_VALIDATOR").and_then(toml::Value::as_bool) == Some(true)
     }
 
-    fn hosts_captive_core(&self, container: &Value) -> bool {
+    fn mentions_captive_core(&self, container: &Value) -> bool {
         let command = [&container["command"], &container["args"]]
             .into_iter()
             .flat_map(array_items);
@@ -142,7 +147,6 @@ impl<'a> Workload<'a> {
         let paths = words.iter().filter(|word| !word.contains("://"));
         let mut programs = paths
             .filter_map(|path| path.rsplit('/').next())
-            .chain(image_name(container))
             .chain(container["name"].as_str());
 
         let settings = self.variable_names(container).into_iter().chain(words.iter().copied());
