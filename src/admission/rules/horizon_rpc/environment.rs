@@ -1,4 +1,4 @@
-//! Refuses the combinations of variables in `spec.env` with which Horizon or RPC exits at startup.
+//! Refuses the variables in `spec.env` with which Horizon or RPC exits at startup.
 //!
 //! A value from a Secret or a ConfigMap is unknown, and is accepted.
 
@@ -15,6 +15,8 @@ const EXCLUSIVE_SWITCHES: [[&str; 2]; 2] = [
     ["BEHIND_CLOUDFLARE", "BEHIND_AWS_LOAD_BALANCER"],
     ["SKIP_TXMETA", "EMIT_VERBOSE_META"],
 ];
+
+const DEFAULT_EVENTS_LIMIT: &str = "DEFAULT_EVENTS_LIMIT";
 
 /// The variables for RPC's default and largest page of results.
 const PAGE_LIMITS: [[&str; 2]; 2] = [
@@ -33,6 +35,7 @@ pub(super) fn check_written(spec: &Json<'_>, verdict: &mut Verdict) {
         check_tls(spec, verdict);
         check_switches(spec, verdict);
     } else {
+        check_limits_are_numbers(spec, verdict);
         check_events_limit(spec, verdict);
         check_page_limits(spec, verdict);
     }
@@ -76,6 +79,23 @@ fn check_switches(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
+fn check_limits_are_numbers(spec: &Json<'_>, verdict: &mut Verdict) {
+    for name in PAGE_LIMITS.into_iter().flatten().chain([DEFAULT_EVENTS_LIMIT]) {
+        let Some((index, variable)) = find(spec, name) else {
+            continue;
+        };
+
+        let value = raw::text(&variable["value"]);
+        // Kubernetes replaces `$(NAME)` with the value of another variable.
+        let is_unknown = !variable["valueFrom"].is_null() || value.contains("$(");
+        let is_number = !value.starts_with('+') && value.parse::<u64>().is_ok();
+        if !is_unknown && !is_number {
+            let message = format!("RPC exits if {name} is not a number: write only digits");
+            verdict.error(FieldError::invalid(format!("spec.env[{index}].value"), message));
+        }
+    }
+}
+
 fn check_events_limit(spec: &Json<'_>, verdict: &mut Verdict) {
     // `readable::check` reports a config that fails to deserialise.
     let Ok(config) = SorobanConfig::deserialize(&spec["sorobanConfig"]) else {
@@ -84,10 +104,10 @@ fn check_events_limit(spec: &Json<'_>, verdict: &mut Verdict) {
     let max = i64::from(config.max_events_per_request);
 
     // Without the variable, the operator chooses a default that fits.
-    if let Some(default) = number(spec, "DEFAULT_EVENTS_LIMIT", max)
+    if let Some(default) = number(spec, DEFAULT_EVENTS_LIMIT, max)
         && default > max
     {
-        let names = ["DEFAULT_EVENTS_LIMIT", "spec.sorobanConfig.maxEventsPerRequest"];
+        let names = [DEFAULT_EVENTS_LIMIT, "spec.sorobanConfig.maxEventsPerRequest"];
         verdict.error(default_above_max(names, default, max));
     }
 }

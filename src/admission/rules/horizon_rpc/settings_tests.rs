@@ -144,7 +144,7 @@ fn admin_port_gets_warning_when_other_pods_can_reach_it() {
 }
 
 #[test]
-fn variables_are_refused_only_in_combinations_with_which_the_server_exits() {
+fn variables_are_refused_only_if_the_server_would_exit() {
     let rpc = || rpc_with("");
     let few_events = || with_value(rpc(), "/spec/sorobanConfig/maxEventsPerRequest", &json!(50));
 
@@ -161,6 +161,12 @@ fn variables_are_refused_only_in_combinations_with_which_the_server_exits() {
         (rpc(), "DEFAULT_EVENTS_LIMIT=10001", Refused),
         (few_events(), "DEFAULT_EVENTS_LIMIT=51", Refused),
         (few_events(), "DEFAULT_EVENTS_LIMIT=secret", Accepted),
+        (rpc(), "DEFAULT_EVENTS_LIMIT=1k", Refused),
+        (rpc(), "DEFAULT_EVENTS_LIMIT=-1", Refused),
+        (rpc(), "DEFAULT_EVENTS_LIMIT=+1", Refused),
+        (rpc(), "DEFAULT_EVENTS_LIMIT=$(LIMIT)", Accepted),
+        (rpc(), "MAX_LEDGERS_LIMIT=", Refused),
+        (rpc(), "MAX_LEDGERS_LIMIT=many SOROBAN_RPC_CONFIG_PATH=/a", Refused),
         (rpc(), "DEFAULT_LEDGERS_LIMIT=201", Refused),
         (rpc(), "DEFAULT_LEDGERS_LIMIT=201 MAX_LEDGERS_LIMIT=300", Accepted),
         (rpc(), "DEFAULT_LEDGERS_LIMIT=201 SOROBAN_RPC_CONFIG_PATH=/a", Accepted),
