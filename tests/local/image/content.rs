@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::ROOT;
+use crate::fixtures::run_checked;
 
 /// Runs the program as the image's user, with `root` as its root directory. Only root may use `chroot`, so other users
 /// get a user namespace.
@@ -67,4 +68,22 @@ fn image_root_has_no_shell_and_is_enough_to_run_the_program() {
     // Validator pods run the same image as a sidecar.
     let output = run_in_root(&root, &["health", "--help"]);
     assert!(output.status.success());
+}
+
+#[test]
+fn program_runs_although_its_libraries_were_outside_the_usual_directories() {
+    let program = env!("CARGO_BIN_EXE_stellar-operator");
+    let directory = tempfile::tempdir().unwrap();
+    let libraries = run_checked(Command::new("ldd").arg(program));
+    let library = libraries
+        .split_whitespace()
+        .find(|word| word.ends_with("/libgcc_s.so.1"));
+    std::fs::copy(library.unwrap(), directory.path().join("libgcc_s.so.1")).unwrap();
+    let root = directory.path().join("root");
+
+    let mut script = Command::new(format!("{ROOT}/image/root"));
+    run_checked(script.arg(program).arg(&root).env("LD_LIBRARY_PATH", directory.path()));
+
+    let output = run_in_root(&root, &["--version"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
