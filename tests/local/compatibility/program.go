@@ -48,7 +48,7 @@ func commandLine(all facts, program string, path ...string) error {
 // help reads one page of clap's help, and returns its subcommands.
 func help(all facts, command, text string) (subcommands []string) {
 	section, flag, arguments := "", "", 0
-	for _, line := range strings.Split(text, "\n") {
+	for line := range strings.SplitSeq(text, "\n") {
 		if line != "" && line[0] != ' ' {
 			section = line
 		} else if strings.HasPrefix(section, "Commands") {
@@ -72,7 +72,7 @@ func help(all facts, command, text string) (subcommands []string) {
 			all["variable "+found[1]+" of "+flag] = ""
 		}
 		if found := valuesNote.FindStringSubmatch(line); found != nil {
-			for _, value := range strings.Split(found[1]+found[2], ", ") {
+			for value := range strings.SplitSeq(found[1]+found[2], ", ") {
 				all["flag "+flag+"="+value] = ""
 			}
 		}
@@ -94,7 +94,7 @@ func schema(all facts, text string) {
 	var keys []string
 	var indents []int
 	textBelow := -1
-	for _, line := range strings.Split(text, "\n") {
+	for line := range strings.SplitSeq(text, "\n") {
 		found := yamlLine.FindStringSubmatch(line)
 		indent, key, value := len(found[1]), found[3], found[4]
 		if line == "" || textBelow >= 0 && indent > textBelow {

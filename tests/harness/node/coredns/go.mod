@@ -1,6 +1,6 @@
 module stellar-operator/tests/harness/node/coredns
 
-go 1.26.0
+go 1.27.0
 
 tool stellar-operator/tests/harness/node/coredns
 

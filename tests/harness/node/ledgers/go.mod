@@ -1,5 +1,5 @@
 module stellar-operator/tests/harness/node/ledgers
 
-go 1.26.0
+go 1.27.0
 
 tool stellar-operator/tests/harness/node/ledgers

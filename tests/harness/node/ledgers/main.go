@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -59,7 +60,7 @@ func follow(cgroup string) {
 				return nil
 			}
 			processes, _ := os.ReadFile(path)
-			for _, process := range strings.Fields(string(processes)) {
+			for process := range strings.FieldsSeq(string(processes)) {
 				if polled[process] {
 					continue
 				}
@@ -81,11 +82,9 @@ func coreOf(process string) string {
 	if filepath.Base(words[0]) != "stellar-core" {
 		return ""
 	}
-	for _, word := range words[1:] {
-		if word == "run" {
-			pod, _ := os.ReadFile("/proc/" + process + "/root/etc/hostname")
-			return strings.TrimSpace(string(pod))
-		}
+	if slices.Contains(words[1:], "run") {
+		pod, _ := os.ReadFile("/proc/" + process + "/root/etc/hostname")
+		return strings.TrimSpace(string(pod))
 	}
 	return ""
 }

@@ -1,5 +1,5 @@
 module standin
 
-go 1.26.0
+go 1.27.0
 
 require github.com/BurntSushi/toml v1.6.0

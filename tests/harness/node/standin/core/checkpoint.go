@@ -32,7 +32,7 @@ type ledger struct {
 // genesis is the ledger that `new-db` creates.
 func genesis(passphrase string) ledger {
 	sum := sha256.Sum256([]byte("genesis of " + passphrase))
-	return ledger{Seq: 1, value: value{Parameters: genesisParameters}, Hash: hex.EncodeToString(sum[:])}
+	return ledger{Seq: 1, Parameters: genesisParameters, Hash: hex.EncodeToString(sum[:])}
 }
 
 // next returns the ledger after this one that closes with a given value.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
@@ -264,9 +265,7 @@ func (n *node) quorumAnswer(q query) string {
 		nodes = append(nodes, line)
 	}
 	answer := object{"nodes": nodes, "maybe_dead_nodes": []string{}}
-	for key, value := range n.quorumSummary(false, false)["transitive"].(object) {
-		answer[key] = value
-	}
+	maps.Copy(answer, n.quorumSummary(false, false)["transitive"].(object))
 	return styled(answer)
 }
 
