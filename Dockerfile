@@ -3,7 +3,7 @@
 #   docker build --build-arg REVISION=$(git rev-parse --short=12 HEAD) --tag stellar-operator:0.1.0 .
 #
 # As reproducible as the toolchain: Cargo.lock and the tag below pin the versions, and image/root sets fixed times.
-FROM docker.io/library/rust:1.95-slim-trixie AS build
+FROM docker.io/library/rust:1.100-slim-trixie AS build
 WORKDIR /build
 COPY . .
 ARG REVISION=

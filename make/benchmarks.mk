@@ -10,7 +10,7 @@ bench: ## Measure the decision code, and compare the webhook under load with thr
 bench-backup: ## Measure a first backup and a restore, by the age of the network
 	@cargo bench --workspace --profile dev --quiet --bench backup
 
-# It needs Python 3.11. It compares with rclone and kubeconform if they are installed.
+# It needs Python 3.15. It compares with rclone and kubeconform if they are installed.
 .PHONY: bench-commands
 bench-commands: ## Measure each command on a usual input and one ten times as large, or only CASES="check starts"
 	@test -n "$(STELLAR_OPERATOR_BIN)" || cargo build --workspace --release --bins

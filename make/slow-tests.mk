@@ -5,7 +5,7 @@
 SLOW_STEPS = real-node
 SLOW_STEPS += real-scenario,
 SLOW_STEPS += versions,control-plane-faults,soak,histories,demo
-SLOW_STEPS += nice:search,compatibility,minimum-rust,instructions,image-or-skip
+SLOW_STEPS += nice:search,compatibility,instructions,image-or-skip
 SLOW_STEPS += upgrade forks variants packaging installed
 
 ##@ Slow tests without a cluster
@@ -29,10 +29,6 @@ fuzz: ## Send a million invalid inputs to the webhook
 compatibility: ## Compare flags, fields, reasons, metrics and routes with those of each release
 	@$(BUILD)
 	@tests/local/compatibility/run || [ $$? = 77 ]
-
-.PHONY: minimum-rust
-minimum-rust: ## Check the program with the oldest Rust that Cargo.toml allows
-	@tests/harness/minimum-rust
 
 ##@ Slow tests on a control plane
 

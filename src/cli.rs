@@ -292,7 +292,7 @@ impl Cli {
     /// Parses `peers` as the top-level command, so that help and errors show the command that the user typed.
     fn read_as_peers(arguments: Vec<OsString>) -> Result<Self, clap::Error> {
         let mut all = Self::command();
-        let peers = all.find_subcommand_mut("peers").map(std::mem::take).unwrap_or_default();
+        let peers = all.find_subcommand_mut("peers").map_or_default(std::mem::take);
         let mut plugin = fit_help(hide_operator_flags(peers))
             .name(PEERS_USAGE)
             .bin_name(PEERS_USAGE)

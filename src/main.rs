@@ -21,8 +21,7 @@ fn main() -> ExitCode {
 }
 
 fn start() -> anyhow::Result<ExitCode> {
-    // Use the same crypto provider for all TLS. This fails only if a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    stellar_k8s::tls::provider::install();
 
     let cli = Cli::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;

@@ -28,7 +28,7 @@ jobs:
           cache-dependency-path: tests/**/go.sum
       - uses: mamba-org/setup-micromamba@v2
       # The version of the Dockerfile. A newer clippy has new lints.
-      - run: rustup toolchain install 1.95 --profile minimal --component rustfmt,clippy && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal --component rustfmt,clippy && rustup default 1.100
       - uses: actions/cache@v4
         with:
           path: |

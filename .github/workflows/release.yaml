@@ -34,12 +34,14 @@ jobs:
           go-version-file: tests/harness/cluster/go.mod
           cache: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       # A program needs the C library that it was linked with. The runner has glibc 2.39, and Debian 11 has 2.31.
+      # Rust has no image for Debian 11, so the container uses the runner's toolchain.
       - name: Build the program with an old C library
         run: |
           docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/build" --workdir /build \
-            --env "STELLAR_OPERATOR_REVISION=${GITHUB_SHA:0:12}" docker.io/library/rust:1.95-bullseye \
+            --volume "$(rustc --print sysroot):/usr/local:ro" --env CARGO_HOME=/tmp/cargo \
+            --env "STELLAR_OPERATOR_REVISION=${GITHUB_SHA:0:12}" docker.io/library/buildpack-deps:bullseye \
             image/cargo build --package stellar-k8s --profile dist --locked
       - run: make release
         env:

@@ -81,7 +81,7 @@ pub(crate) fn serve(
     certificates: &Path,
 ) -> anyhow::Result<()> {
     // The same as in src/main.rs.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    stellar_k8s::tls::provider::install();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let _log = telemetry::start(LogFormat::default());
     let within = runtime.enter();

@@ -66,7 +66,7 @@ mod tests {
         };
 
         let mut out = Vec::new();
-        args.run(&mut out).unwrap();
+        assert_eq!(args.run(&mut out).unwrap(), ExitCode::SUCCESS);
 
         let documents: Vec<serde_json::Value> = serde_saphyr::from_multiple(&String::from_utf8(out).unwrap()).unwrap();
         let text = serde_json::json!(documents).to_string();

@@ -44,13 +44,13 @@ impl CachedNode {
     /// Returns the spec hash, which is empty if the node failed to parse.
     pub(crate) fn spec_hash(&self) -> &str {
         self.spec_hash
-            .get_or_init(|| self.parsed().map(|node| spec_hash(&node.spec)).unwrap_or_default())
+            .get_or_init(|| self.parsed().map_or_default(|node| spec_hash(&node.spec)))
     }
 
     /// Returns the validators in the node's quorum set that belong to its own organisation.
     pub(crate) fn org_members(&self) -> &Arc<Members> {
         self.org_members
-            .get_or_init(|| Arc::new(self.validator_config().map(members).unwrap_or_default()))
+            .get_or_init(|| Arc::new(self.validator_config().map_or_default(members)))
     }
 
     /// Returns `true` if the validator publishes to a history archive outside its volume.

@@ -218,7 +218,7 @@ mod tests {
             ("space before the port", "a.example 11625", syntax),
             ("trailing comma", "a.example:11625,", "not a port number"),
         ] {
-            let message = problem(address).map(String::from).unwrap_or_default();
+            let message = problem(address).map_or_default(String::from);
 
             assert!(message.contains(expected), "{case}: {message}");
         }

@@ -227,7 +227,7 @@ impl Difference {
         let mut old_items: BTreeMap<String, &Value> = keyed_items(old, key)?.into_iter().collect();
         let new_items = keyed_items(new, key)?;
         let owned_items = owned_items(owned, key);
-        let owned = |name: &str| owned_items.get(name).map(Vec::as_slice).unwrap_or_default();
+        let owned = |name: &str| owned_items.get(name).map_or_default(Vec::as_slice);
 
         for (name, new) in new_items {
             let path = [path, &[&name]].concat();

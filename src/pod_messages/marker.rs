@@ -62,7 +62,7 @@ impl Marker {
             claim: permit.claim.clone(),
             after,
             unfinished: false,
-            keys: previous.map(|marker| marker.keys).unwrap_or_default(),
+            keys: previous.map_or_default(|marker| marker.keys),
             remembered_ledgers: None,
         }
     }
@@ -128,7 +128,7 @@ impl Marker {
             ledger,
             is_marked: marker.is_some(),
             claim: verified_marker.and_then(|marker| marker.claim.clone()),
-            earlier_keys: marker.map(|marker| marker.earlier_keys(key)).unwrap_or_default(),
+            earlier_keys: marker.map_or_default(|marker| marker.earlier_keys(key)),
             archives: None,
             backup: None,
             culprit: None,

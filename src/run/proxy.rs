@@ -59,13 +59,12 @@ fn bypasses_proxy(server: &Uri, no_proxy: &str) -> bool {
     }
 
     // Rewrite the entries that Go understands but hyper's matcher does not. `a.org:443` loses its port if that is the
-    // server's port, and `*.a.org` becomes `.a.org`. `*` becomes the host, because hyper's `*` matches no IP address.
+    // server's port, and `*.a.org` becomes `.a.org`.
     let port_suffix = format!(":{}", port_or_default(server));
     let subdomains_only = format!(".{host}");
     let mut entries = Vec::new();
     for entry in no_proxy.split(',').map(str::trim) {
         let entry = match entry.strip_suffix(&port_suffix).unwrap_or(entry) {
-            "*" => host,
             entry if entry.starts_with("*.") => &entry[1..],
             entry => entry.trim_matches(['[', ']']),
         };
@@ -77,7 +76,7 @@ fn bypasses_proxy(server: &Uri, no_proxy: &str) -> bool {
     }
 
     // The matcher needs some proxy to intercept with. This placeholder is never contacted.
-    let matcher = Matcher::builder().all("any-proxy").no(entries.join(",")).build();
+    let matcher = Matcher::builder().all("any-proxy").no(entries.join(",")).build_lossy();
     matcher.intercept(server).is_none()
 }
 
@@ -89,7 +88,7 @@ pub(super) fn connector(config: &Config, tls: &TlsSettings, tcp: HttpConnector) 
     };
 
     // The matcher is used only to parse the proxy's URL and credentials.
-    let matcher = Matcher::builder().all(url.to_string()).build();
+    let matcher = Matcher::builder().all(url.to_string()).build_lossy();
     let proxy = matcher
         .intercept(&config.cluster_url)
         .ok_or_else(|| unsupported_proxy(url))?;

@@ -69,7 +69,8 @@ impl PinningVerifier {
             .collect();
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(authorities.clone());
-        let standard = WebPkiServerVerifier::builder(Arc::new(store)).build().ok()?;
+        let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(store), crate::tls::provider::install());
+        let standard = standard.build().ok()?;
         Some(Self { authorities, standard })
     }
 }

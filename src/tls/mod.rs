@@ -7,6 +7,7 @@
 //! | [`material`] | the content of the certificate Secret |
 //! | [`plan`], [`due`] | the next step of rotation, and when it may be due (pure) |
 //! | [`store`] | the Secret: created once, updated with preconditions |
+//! | [`provider`] | the cryptography of every connection |
 //! | [`serving`] | the served certificate; replaced without dropping a connection |
 //! | [`ca_bundle`] | `caBundle` in both webhook configurations |
 //! | [`upkeep`] | the loops that run the rotation and reload the certificate |
@@ -27,6 +28,7 @@ pub mod due;
 pub mod issue;
 pub mod material;
 pub mod plan;
+pub mod provider;
 pub mod serving;
 pub mod store;
 pub mod upkeep;

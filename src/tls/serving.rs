@@ -38,7 +38,7 @@ impl Default for Serving {
     fn default() -> Self {
         Self {
             current: Arc::new(CurrentCertificate(RwLock::new(None))),
-            provider: Arc::new(rustls::crypto::ring::default_provider()),
+            provider: super::provider::install(),
         }
     }
 }

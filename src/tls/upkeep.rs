@@ -179,7 +179,7 @@ impl Follower {
     /// Logs the certificate, and exports its expiry and that of its CA as metrics.
     fn report_new_certificate(&self, content: &SourceContent) {
         let leaf = Certificate::parse(&content.chain).ok();
-        let expires = leaf.as_ref().map(|leaf| leaf.expires.to_string()).unwrap_or_default();
+        let expires = leaf.as_ref().map_or_default(|leaf| leaf.expires.to_string());
         info!(expires, "serving a new certificate");
 
         let ca = leaf.as_ref().and_then(|leaf| signer(leaf, content.bundle.as_deref()?));

@@ -41,7 +41,7 @@ pub(crate) fn check(node: &Json<'_>, old: Option<&Json<'_>>, verdict: &mut Verdi
         return;
     }
 
-    let stored = old.map(find_occurrences).unwrap_or_default();
+    let stored = old.map_or_default(find_occurrences);
     let stored: HashSet<_> = stored.iter().map(Occurrence::identity).collect();
     let mut existing_fields = BTreeSet::new();
     let mut new_fields = BTreeSet::new();

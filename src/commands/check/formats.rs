@@ -50,7 +50,7 @@ fn is_date_time(text: &str) -> bool {
 /// Describes what the integer field at `path` expects instead of `value`.
 pub(super) fn describe_whole_number(path: &str, value: &Value) -> String {
     let unit = UNITS.iter().find(|(suffix, _)| path.ends_with(suffix));
-    let unit = unit.map(|(_, unit)| format!(" of {unit}")).unwrap_or_default();
+    let unit = unit.map_or_default(|(_, unit)| format!(" of {unit}"));
     let fix = match value.as_str().map(str::parse::<i64>) {
         Some(Ok(_)) => "remove the quotes",
         _ => "use digits only",

@@ -216,7 +216,7 @@ fn parse(text: &str) -> Result<StellarToml, FieldError> {
 
     let table = table.map_err(|error| FieldError::invalid(FILE_NAME, error.to_string()))?;
     StellarToml::from_table(&table).map_err(|problem| {
-        let index = problem.entry.map(|index| format!("[{index}]")).unwrap_or_default();
+        let index = problem.entry.map_or_default(|index| format!("[{index}]"));
         FieldError::invalid(format!("{}{index}", problem.key), problem.message)
     })
 }

@@ -177,7 +177,7 @@ fn describe_type(field_name: &str, schema: &JSONSchemaProps, plural: &str, secti
                 let section = sections
                     .iter()
                     .find(|section| section.schema.properties.as_ref() == Some(fields));
-                let link = section.map(Section::anchor).unwrap_or_default();
+                let link = section.map_or_default(Section::anchor);
                 format!("[object{plural}](#{link})")
             }
             (None, Some(JSONSchemaPropsOrBool::Schema(value))) => {

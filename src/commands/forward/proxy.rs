@@ -84,7 +84,7 @@ async fn forward<S: Servers>(tunnels: &Arc<Tunnels<S>>, request: Request) -> Res
 
     let (server, path) = routes::route(head.uri.path());
     let advertisement = Advertisement::for_request(server, &head.method, &path, &body);
-    let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let query = head.uri.query().map_or_default(|query| format!("?{query}"));
     head.uri = format!("{path}{query}").parse()?;
     head.version = Version::HTTP_11;
     remove_hop_by_hop_headers(&mut head.headers);

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use clap::Parser;
 
@@ -22,7 +23,7 @@ pub(super) fn parse_args(directory: &Path, flags: &[&str]) -> Result<InitArgs, c
 /// Runs `init` with exactly these flags, and returns what it printed.
 pub(super) fn run_init(directory: &Path, flags: &[&str]) -> anyhow::Result<String> {
     let mut out = Vec::new();
-    parse_args(directory, flags)?.run(&mut out)?;
+    assert_eq!(parse_args(directory, flags)?.run(&mut out)?, ExitCode::SUCCESS);
     Ok(String::from_utf8(out)?)
 }
 

@@ -331,7 +331,7 @@ impl InitArgs {
 
         Ok(NewNetwork {
             id: random_hex(12)?,
-            prefix: self.name.as_ref().map(|name| format!("{name}-")).unwrap_or_default(),
+            prefix: self.name.as_ref().map_or_default(|name| format!("{name}-")),
             namespace: self.namespace.clone(),
             accounts,
             passphrase,

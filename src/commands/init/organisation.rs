@@ -172,11 +172,7 @@ impl NewOrganisation {
 
     /// Returns the `quorumSet` for all three validators. They can share it because each pod leaves out its own entry.
     fn quorum_set(&self) -> String {
-        let other_organisations = self
-            .trust
-            .as_ref()
-            .map(|trust| trust.config.to_string())
-            .unwrap_or_default();
+        let other_organisations = self.trust.as_ref().map_or_default(|trust| trust.config.to_string());
         let members = self.for_each_validator(include_str!("templates/organisation/quorum-validator.toml"));
         let template = include_str!("templates/organisation/quorum.toml");
         self.fill(

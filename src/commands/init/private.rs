@@ -186,10 +186,7 @@ impl NewNetwork {
             ("{passphrase_yaml}", &quote_for_yaml(&self.passphrase)),
             ("{passphrase_toml}", &quoted(&self.passphrase)),
             ("{passphrase_shell}", &quote_for_shell(&self.passphrase)),
-            (
-                "{backup}",
-                &self.backup.as_ref().map(ToString::to_string).unwrap_or_default(),
-            ),
+            ("{backup}", &self.backup.as_ref().map_or_default(ToString::to_string)),
             ("{protocol}", &protocol),
             ("{validator_count}", &self.seeds.len().to_string()),
             ("{treasury_key}", treasury.map_or("", Seed::public_key)),

@@ -111,7 +111,7 @@ fn describe_peer_list_write(snapshot: &Snapshot, write: &ListWrite) -> String {
 }
 
 fn parse_addresses(known_peers: Option<&String>) -> BTreeSet<&str> {
-    known_peers.map(|text| text.lines().collect()).unwrap_or_default()
+    known_peers.map_or_default(|text| text.lines().collect())
 }
 
 fn describe_budget_step(step: &BudgetStep) -> String {

@@ -256,7 +256,7 @@ fn build_row<'a>(
     dependants: impl Iterator<Item = &'a Validator>,
     names: &NamesByKey<'_>,
 ) -> Row {
-    let keys = health.map(|health| health.set.keys()).unwrap_or_default();
+    let keys = health.map_or_default(|health| health.set.keys());
     let trusted = keys.iter().filter_map(|key| names.get(key));
 
     Row {

@@ -168,8 +168,8 @@ fn stellar_node_row(validator: &Validator, plan: &Plan, operator: &OperatorState
         .get(&validator.id)
         .map(|peering| plan.complete_report(&validator.id, Some(validator), peering.clone(), &operator.observed));
     let report = report.as_ref();
-    let conditions = report.map(Report::conditions).unwrap_or_default();
-    let peers = report.map(|report| report.peering.peers.clone()).unwrap_or_default();
+    let conditions = report.map_or_default(Report::conditions);
+    let peers = report.map_or_default(|report| report.peering.peers.clone());
 
     // Only a valid spec has a hash. With `--no-node-controller`, another operator decides which specs are valid.
     let is_invalid = validator.spec_hash.is_none() && !operator.options.no_node_controller;

@@ -91,7 +91,7 @@ fn node_state(namespace: &Namespace, node: &StellarNode) -> NodeState {
         needs_user: required_action.is_some(),
         is_changing: phase == Phase::Queued || (phase == Phase::Updating && has_run_before),
         has_organisation: config.is_some_and(|config| config.home_domain.is_some()),
-        missing_members: organisation.map(|status| status.missing.clone()).unwrap_or_default(),
+        missing_members: organisation.map_or_default(|status| status.missing.clone()),
     }
 }
 

@@ -142,14 +142,14 @@ pub fn by_seed(stateful_sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashMap
 
     let mut index: HashMap<(String, SeedSource), Present> = HashMap::new();
     for set in stateful_sets {
-        for seed in template(set).map(seeds_of).unwrap_or_default() {
+        for seed in template(set).map_or_default(seeds_of) {
             let key = (set.namespace().unwrap_or_default(), seed);
             let users = index.entry(key).or_insert_with(|| only_owners.clone());
             users.stateful_sets.push(Arc::clone(set));
         }
     }
     for pod in pods {
-        for seed in pod.spec.as_ref().map(seeds_of).unwrap_or_default() {
+        for seed in pod.spec.as_ref().map_or_default(seeds_of) {
             let key = (pod.namespace().unwrap_or_default(), seed);
             let users = index.entry(key).or_insert_with(|| only_owners.clone());
             users.pods.push(Arc::clone(pod));

@@ -239,7 +239,7 @@ fn poll_results(
         ledger_report: ledgers.reports.get(pod_uid).cloned(),
         progress: ledgers.progress.get(pod_uid).copied(),
         last_ledger: ledgers.last_ledgers.get(&validator.uid).copied(),
-        maintenance: maintenance.map(MaintenancePoll::from).unwrap_or_default(),
+        maintenance: maintenance.map_or_default(MaintenancePoll::from),
         identity_report: identities.get(pod_uid).cloned(),
     }
 }

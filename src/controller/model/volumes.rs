@@ -98,7 +98,7 @@ impl Volume {
         Some(Self {
             node: node.to_owned(),
             uid: pvc.uid.clone().unwrap_or_default(),
-            created: pvc.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
+            created: pvc.creation_timestamp.as_ref().map_or_default(|time| time.0),
             is_labelled: pvc.labels.as_ref().is_some_and(is_ours),
             is_retained: !pvc
                 .owner_references

@@ -178,7 +178,7 @@ fn container_failure(
     termination: Option<&ContainerStateTerminated>,
 ) -> Option<Blocked> {
     let kubelet_reason = waiting_reason(state).unwrap_or_default();
-    let detail = state.waiting.as_ref().map(waiting_detail).unwrap_or_default();
+    let detail = state.waiting.as_ref().map_or_default(waiting_detail);
 
     let (reason, message) = match kubelet_reason {
         "CreateContainerConfigError" => (

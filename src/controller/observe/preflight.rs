@@ -27,7 +27,7 @@ pub(super) fn pending_images(
 
     let update = validator.pending_update.as_ref();
     let mut pending = PendingImages {
-        change: update.map(|update| update.to.clone()).unwrap_or_default(),
+        change: update.map_or_default(|update| update.to.clone()),
         stored: stateful_set.images.clone(),
         in_spec: resources::preflight::validator_images(spec),
         preflight: None,

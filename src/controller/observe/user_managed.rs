@@ -265,7 +265,7 @@ fn node_state(
         accepts_data_loss: is_true(accept_data_loss),
         peer_list_version: pod_annotation(pod, labels::LIST_VERSION).cloned(),
         budget_label: pod.and_then(|pod| pod.labels().get(labels::PEERS).cloned()),
-        operator_labels: pod.map(operator_labels).unwrap_or_default(),
+        operator_labels: pod.map_or_default(operator_labels),
         stateful_set: set_state,
     }
 }

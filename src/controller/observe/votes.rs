@@ -115,7 +115,7 @@ fn node_version(cached: &CachedNode, pods_by_node: &PodsByNode<'_>) -> Option<No
     }
 
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
-    let pods = pods_by_node.get(&id).map(Vec::as_slice).unwrap_or_default();
+    let pods = pods_by_node.get(&id).map_or_default(Vec::as_slice);
     let has_outdated_pod = pods
         .iter()
         .filter_map(|pod| pod.annotations().get(labels::SPEC_HASH))

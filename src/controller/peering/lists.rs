@@ -195,7 +195,7 @@ pub(crate) fn views(list: &PeerList, published: Option<&SharedList>) -> Arc<View
 /// Computes the facts about a ConfigMap that [`SharedList::derived`] caches until the ConfigMap changes.
 fn analyse(published: &PublishedList) -> FromList {
     FromList {
-        views: Arc::new(published.list.as_ref().map(PeerList::views).unwrap_or_default()),
+        views: Arc::new(published.list.as_ref().map_or_default(PeerList::views)),
         intact: is_intact(published),
     }
 }

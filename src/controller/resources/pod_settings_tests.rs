@@ -303,7 +303,7 @@ fn user_cannot_set_variables_of_the_operator_except_its_defaults() {
         for variable in env.as_array().unwrap() {
             let name = variable["name"].as_str().unwrap();
             let mut spec = spec.clone();
-            spec["env"] = json!([{ "name": name, "value": "x" }]);
+            spec["env"] = json!([{ "name": name, "value": "5" }]);
 
             let verdict = validate(&json!(node(node_type, &spec)), None, &NoContext);
 

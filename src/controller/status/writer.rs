@@ -305,7 +305,7 @@ fn version_precondition<'a>(node: &'a StellarNode, report: &Report) -> Option<&'
 /// Takes one unit from `quota`. Returns `false` if none is left.
 fn try_consume(quota: &AtomicUsize) -> bool {
     quota
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
         .is_ok()
 }
 

@@ -177,7 +177,7 @@ pub(crate) fn plan(
         let peers_report = if node.is_validator() { reports.remove(id) } else { None };
         let (condition, escalates_at) =
             condition::evaluate(observed, options, validator, node, peers_report.as_ref(), &decisions);
-        let peers = peers_report.map(|report| report.peers).unwrap_or_default();
+        let peers = peers_report.map_or_default(|report| report.peers);
         plan.statuses.insert(id.clone(), (condition, peers));
 
         plan.wake = [plan.wake, escalates_at, retry_at].into_iter().flatten().min();

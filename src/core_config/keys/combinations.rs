@@ -41,11 +41,7 @@ impl<'a> Settings<'a> {
     }
 
     fn items(&self, key: &str) -> &'a [Value] {
-        self.0
-            .get(key)
-            .and_then(Value::as_array)
-            .map(Vec::as_slice)
-            .unwrap_or_default()
+        self.0.get(key).and_then(Value::as_array).map_or_default(Vec::as_slice)
     }
 
     fn strings(&self, key: &str) -> Vec<&'a str> {

@@ -137,7 +137,7 @@ pub(super) fn warning(key: &str, value: &Value, version: Keys) -> Option<String>
     let advice = "check that your version supports it, because stellar-core does not start with an unknown key";
     match key_support(key, version) {
         KeySupport::Unknown if !version.is_fully_known() && may_be_new(key) => {
-            let newest = releases().last().map(ToString::to_string).unwrap_or_default();
+            let newest = releases().last().map_or_default(ToString::to_string);
             Some(format!(
                 "{key} is not a key of stellar-core {newest} or older, but may exist in a newer release: {advice}"
             ))

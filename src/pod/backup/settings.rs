@@ -125,7 +125,7 @@ impl Settings {
         }
 
         // The `check` command also gets here, possibly in a program that has not installed a crypto provider.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        crate::tls::provider::install();
 
         let base = AmazonS3Builder::new()
             .with_bucket_name(bucket)

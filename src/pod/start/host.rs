@@ -255,7 +255,7 @@ fn have_same_content(original: &Path, copy: &Path) -> io::Result<bool> {
     }
 }
 
-fn find_files(root: &Path, predicate: fn(&Path) -> bool) -> walkdir::Result<Vec<PathBuf>> {
+fn find_files(root: &Path, predicate: fn(&Path) -> bool) -> Result<Vec<PathBuf>, walkdir::Error> {
     let entries = WalkDir::new(root).same_file_system(true).into_iter();
 
     let mut files = Vec::new();

@@ -78,7 +78,7 @@ impl Model {
         let pods = history.readiness_of_pods().filter(|(name, ..)| *name == validator);
         self.manual_outages.push(ManualOutage {
             history_length: history.readiness_of_pods().count(),
-            pod: pods.last().map(|(_, pod, _)| pod.to_owned()).unwrap_or_default(),
+            pod: pods.last().map_or_default(|(_, pod, _)| pod.to_owned()),
             validator,
         });
     }

@@ -40,7 +40,7 @@ impl Cluster {
 
     async fn with_verbs(verbs: &[&str]) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        stellar_k8s::tls::provider::install();
         let name = format!(
             "webhook-{}-{}",
             std::process::id(),
@@ -227,7 +227,7 @@ impl Cluster {
         let validating = validating.webhooks.unwrap().remove(0);
 
         [mutating.client_config, validating.client_config].map(|config| {
-            let bundle = config.ca_bundle.map(|bundle| bundle.0).unwrap_or_default();
+            let bundle = config.ca_bundle.map_or_default(|bundle| bundle.0);
             String::from_utf8(bundle).unwrap()
         })
     }

@@ -113,7 +113,9 @@ impl Replica {
         for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
             roots.add(certificate.unwrap()).unwrap();
         }
-        let config = ClientConfig::builder()
+        let config = ClientConfig::builder_with_provider(stellar_k8s::tls::provider::install())
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_root_certificates(roots)
             .with_no_client_auth();
 

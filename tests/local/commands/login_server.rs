@@ -32,7 +32,10 @@ impl LoginServer {
         let key = KeyPair::generate().unwrap();
         let certificate = params.self_signed(&key).unwrap();
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let config = ServerConfig::builder().with_client_cert_verifier(Arc::new(AnyClient));
+        let config = ServerConfig::builder_with_provider(stellar_k8s::tls::provider::install())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(Arc::new(AnyClient));
         let config = config.with_single_cert(vec![certificate.der().clone()], key.into());
         let tls = TlsAcceptor::from(Arc::new(config.unwrap()));
 
@@ -119,7 +122,7 @@ impl ClientCertVerifier for AnyClient {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = stellar_k8s::tls::provider::install();
         provider.signature_verification_algorithms.supported_schemes()
     }
 }

@@ -47,8 +47,7 @@ impl Trust {
         for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
             roots.add(certificate.unwrap()).unwrap();
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
+        let config = ClientConfig::builder_with_provider(stellar_k8s::tls::provider::install())
             .with_protocol_versions(versions)
             .unwrap();
         let mut config = config.with_root_certificates(roots).with_no_client_auth();

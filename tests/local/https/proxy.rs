@@ -67,7 +67,10 @@ impl Mock {
         let certified =
             rcgen::generate_simple_self_signed(["cluster.invalid", "127.0.0.1"].map(str::to_owned)).unwrap();
         let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
-        let tls = ServerConfig::builder().with_no_client_auth();
+        let tls = ServerConfig::builder_with_provider(stellar_k8s::tls::provider::install())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth();
         let tls = tls
             .with_single_cert(vec![certified.cert.der().clone()], key.into())
             .unwrap();

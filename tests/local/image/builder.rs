@@ -171,7 +171,7 @@ fn podman_builds_and_runs_the_image_when_docker_fails() {
     let tag = documented_tag();
     let expected = [
         "info",
-        "pull --quiet docker.io/library/rust:1.95-slim-trixie",
+        "pull --quiet docker.io/library/rust:1.100-slim-trixie",
         &format!("build --build-arg REVISION=abc --tag {tag} ."),
         &format!("run --rm --read-only {tag} --version"),
     ];

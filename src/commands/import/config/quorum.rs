@@ -67,9 +67,8 @@ fn convert_watcher_quorum(
 ) -> Result<(), InputError> {
     let set_as_watcher = imported::watcher_quorum_set(config);
     let (set_as_validator, problem) = complete_validator_quorum(file, config, node.public_key.as_deref());
-    let change = describe_threshold_change(set_as_watcher, set_as_validator)
-        .map(|sentence| format!(". {sentence}"))
-        .unwrap_or_default();
+    let change =
+        describe_threshold_change(set_as_watcher, set_as_validator).map_or_default(|sentence| format!(". {sentence}"));
     if let Some(problem) = problem {
         let message = format!(
             "this node only watches the network, but import makes it a validator, and its config is invalid for a \

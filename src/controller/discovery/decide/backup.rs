@@ -56,7 +56,7 @@ pub(super) fn restore_status(validator: &Validator, observed: &Observed) -> Opti
 /// Permanent errors are reported at once. Errors that may be temporary are reported only when the backup is stale.
 pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem> {
     // The Secret key or the file that caused the error.
-    let culprit = progress.culprit.map(String::from).unwrap_or_default();
+    let culprit = progress.culprit.map_or_default(String::from);
 
     let remedy = match progress.obstacle {
         Some(UploadError::Foreign) => {

@@ -25,7 +25,7 @@ pub(crate) fn convert_pod(object: &KubePod, expected_peer_port: u16) -> Pod {
     let status = object.status.as_ref();
     let deleting = object.metadata.deletion_timestamp.is_some();
 
-    let containers = spec.map(|spec| spec.containers.iter()).unwrap_or_default();
+    let containers = spec.map_or_default(|spec| spec.containers.iter());
     let core = core_container::find(&containers, || expected_peer_port);
     let core_status = core.and_then(|core| container_status(object, &core.name));
     let started = core_status.and_then(running_since);

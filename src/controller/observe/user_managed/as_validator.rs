@@ -116,11 +116,7 @@ pub(super) fn blank_validator(id: NodeId, peer_list: &str, metadata: &ObjectMeta
     };
     Validator {
         uid: metadata.uid.clone().unwrap_or_default(),
-        created: metadata
-            .creation_timestamp
-            .as_ref()
-            .map(|time| time.0)
-            .unwrap_or_default(),
+        created: metadata.creation_timestamp.as_ref().map_or_default(|time| time.0),
         deleting: true,
         ..Validator::new(id, Network::parse(""), list)
     }

@@ -65,7 +65,7 @@ fn core_pvcs(
     spec: Option<&PodSpec>,
     admission: &AdmissionRecord,
 ) -> MountedPvcs {
-    let containers = spec.map(|spec| spec.containers.iter()).unwrap_or_default();
+    let containers = spec.map_or_default(|spec| spec.containers.iter());
 
     // The recorded name may not match, because the update that adds or removes the join label can rename the container.
     containers

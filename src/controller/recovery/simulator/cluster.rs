@@ -43,7 +43,7 @@ impl Instance {
         Template {
             set: self.desired_set(),
             version: node.version,
-            volume: stored.map(|stored| stored.volume.clone()).unwrap_or_default(),
+            volume: stored.map_or_default(|stored| stored.volume.clone()),
             restarts: stored.map_or(0, |stored| stored.restarts),
             has_replaced_set: false,
         }

@@ -253,7 +253,7 @@ fn diagnose_crash(termination_message: &str, may_use_postgres: bool, advise_wipe
         ),
         // This is `DataCorrupt`.
         _ => {
-            let advice = advise_wipe().map(|advice| format!(". {advice}")).unwrap_or_default();
+            let advice = advise_wipe().map_or_default(|advice| format!(". {advice}"));
             format!("the database or a bucket is corrupt (stellar-core exited with \"{error}\"){advice}")
         }
     };

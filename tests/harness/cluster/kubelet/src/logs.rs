@@ -33,10 +33,15 @@ struct LogOptions {
 pub(crate) async fn serve(root: PathBuf, port: u16) -> anyhow::Result<()> {
     let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
     let certificate = pair.cert.der().to_vec();
-    let tls = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(
-        vec![certificate.into()],
-        rustls::pki_types::PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der()).into(),
-    )?;
+    #[expect(deprecated, reason = "the operator uses ring, too")]
+    let provider = rustls::crypto::ring::default_provider();
+    let tls = rustls::ServerConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(
+            vec![certificate.into()],
+            rustls::pki_types::PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der()).into(),
+        )?;
     let routes = Router::new()
         .route("/containerLogs/{namespace}/{pod}/{container}", get(log))
         .with_state(root);

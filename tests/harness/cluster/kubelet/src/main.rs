@@ -122,7 +122,6 @@ fn start() -> anyhow::Result<()> {
 }
 
 fn run_until_end(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
     tracing_subscriber::fmt()

@@ -96,8 +96,7 @@ impl Cluster {
     }
 
     async fn config(&self) -> kube::Config {
-        // The provider for the tests' TLS; an error means that it is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        stellar_k8s::tls::provider::install();
         let kubeconfig = Kubeconfig::read_from(&self.kubeconfig).expect("STELLAR_TEST_KUBECONFIG is a kubeconfig");
         kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
             .await

@@ -262,7 +262,7 @@ impl Recorder {
             !self.watch.is_finished() || std::thread::panicking(),
             "the recorder's watch failed"
         );
-        self.history.lock().map(|history| history.clone()).unwrap_or_default()
+        self.history.lock().map_or_default(|history| history.clone())
     }
 }
 

@@ -101,12 +101,14 @@ async fn poll_readiness(backends: Arc<Mutex<Backends>>) {
 }
 
 async fn forward(listener: TcpListener, backends: Arc<Mutex<Backends>>) {
-    for count in 0.. {
+    let mut count: usize = 0;
+    loop {
         let Ok((mut client, _)) = listener.accept().await else {
             continue;
         };
 
         // Round robin. Without a ready replica, the connection is closed.
+        count = count.wrapping_add(1);
         let ready = backends.lock().unwrap().ready.clone();
         let Some(port) = ready.get(count % ready.len().max(1)).copied() else {
             continue;
