@@ -8,7 +8,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde::Deserialize as _;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_saphyr::budget::BudgetBreach;
 
@@ -137,10 +137,9 @@ fn read_text(source: impl Read, limit: u64) -> io::Result<String> {
 
 /// Parses a file as JSON or YAML, and returns its non-empty documents.
 pub(crate) fn parse_documents(file: &str, text: &str) -> Result<Vec<Value>, CheckError> {
-    // JSON is tried first, because a sequence of JSON objects is not valid YAML. `Strict` rejects duplicate keys.
-    let json = serde_json::Deserializer::from_str(text).into_iter::<Strict<'_, MAX_VALUES>>();
-    let json = json.map(|document| document.and_then(|Strict(document)| Value::deserialize(&document)));
-    if let Ok(documents) = json.collect() {
+    // JSON is tried first, because a sequence of JSON objects is not valid YAML.
+    let json = serde_json::Deserializer::from_str(text).into_iter::<Document<MAX_VALUES>>();
+    if let Ok(documents) = json.map(|document| document.map(|Document(value)| value)).collect() {
         return Ok(documents);
     }
 
@@ -155,29 +154,42 @@ pub(crate) fn parse_documents(file: &str, text: &str) -> Result<Vec<Value>, Chec
         max_anchors: MAX_ALIASES,
         enforce_alias_anchor_ratio: false,
     };
-    let documents = serde_saphyr::from_multiple_with_options(text, serde_saphyr::options! { budget: budget });
+    // As for kubectl, `defaultMode: 0440` is octal.
+    let options = serde_saphyr::options! { budget: budget, legacy_octal_numbers: true };
+    let documents = serde_saphyr::from_multiple_with_options(text, options);
 
     let file = file.to_owned();
-    let documents: Vec<Value> = documents.map_err(|error| match describe_exceeded_limit(&error) {
-        Some(message) => CheckError::Read {
-            file,
-            source: io::Error::other(message),
-        },
-        None => CheckError::Parse {
-            file,
-            reason: describe_parse_error(&error.to_string(), text),
-        },
-    })?;
-    Ok(documents.into_iter().filter(|document| !document.is_null()).collect())
+    let documents: Vec<Document<{ usize::MAX }>> =
+        documents.map_err(|error| match describe_exceeded_limit(&error) {
+            Some(message) => CheckError::Read {
+                file,
+                source: io::Error::other(message),
+            },
+            None => CheckError::Parse {
+                file,
+                reason: describe_parse_error(&error, text),
+            },
+        })?;
+    let values = documents.into_iter().map(|Document(value)| value);
+    Ok(values.filter(|value| !value.is_null()).collect())
+}
+
+/// A document with at most `LIMIT` values and no duplicate key. Unlike `Value`, it accepts an integer of any size.
+struct Document<const LIMIT: usize>(Value);
+
+impl<'de, const LIMIT: usize> Deserialize<'de> for Document<LIMIT> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Strict(json) = Strict::<LIMIT>::deserialize(deserializer)?;
+        Value::deserialize(&json).map(Self).map_err(serde::de::Error::custom)
+    }
 }
 
 /// Returns a message if parsing failed because the file exceeds a limit.
 fn describe_exceeded_limit(error: &serde_saphyr::Error) -> Option<String> {
     const EXPANSION: &str = "the file's aliases expand to too much data: use fewer aliases, or split the file";
 
-    let breach = match error.without_snippet() {
+    let breach = match error.original_error() {
         serde_saphyr::Error::Budget { breach, .. } => breach,
-        serde_saphyr::Error::AliasError { error, .. } => return describe_exceeded_limit(error),
         serde_saphyr::Error::AliasReplayLimitExceeded { .. } => return Some(EXPANSION.to_owned()),
         _ => return None,
     };
@@ -197,12 +209,16 @@ fn describe_exceeded_limit(error: &serde_saphyr::Error) -> Option<String> {
 }
 
 /// Shortens a parser error by removing its source excerpt and its advice on parser options, and adds a hint.
-fn describe_parse_error(error: &str, text: &str) -> String {
-    let line = error.lines().next().unwrap_or_default();
+fn describe_parse_error(error: &serde_saphyr::Error, text: &str) -> String {
+    let message = error.to_string();
+    let line = message.lines().next().unwrap_or_default();
     let line = line.strip_prefix("error: ").unwrap_or(line);
     // Advice on parser options starts with ", set ". The user cannot change those options.
     let line = line.split(", set ").next().unwrap_or_default();
 
+    if matches!(error.original_error(), serde_saphyr::Error::NonFiniteFloat { .. }) {
+        return format!("{line}; if this is text, put it in quotes");
+    }
     if text.lines().any(|line| line.starts_with("NETWORK_PASSPHRASE")) {
         return format!(
             "{line}; if this is a stellar-core.cfg, convert it to manifests with `stellar-operator import`"
@@ -285,7 +301,40 @@ impl Context for Manifests {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    /// The expected values are those of `kubectl patch --local` 1.34.
+    #[test]
+    fn numbers_are_read_as_kubectl_reads_them() {
+        for (text, expected) in [
+            ("0440", json!(288)),
+            ("0o755", json!(493)),
+            ("0x1F", json!(31)),
+            ("1_000", json!(1000)),
+            ("0", json!(0)),
+            ("0.5", json!(0.5)),
+            ("'0440'", json!("0440")),
+            ("18446744073709551615", json!(u64::MAX)),
+            ("18446744073709551616", json!(1.844_674_407_370_955_2e19)),
+            ("-9223372036854775809", json!(-9.223_372_036_854_776e18)),
+        ] {
+            let documents = parse_documents("a.yaml", &format!("a: {text}")).unwrap();
+
+            assert_eq!(documents, [json!({ "a": expected })], "{text}");
+        }
+    }
+
+    #[test]
+    fn commit_hash_that_looks_like_an_infinite_number_gets_advice() {
+        let error = parse_documents("a.yaml", "commit: 12345e678").unwrap_err();
+
+        assert!(
+            error.to_string().ends_with("if this is text, put it in quotes"),
+            "{error}"
+        );
+    }
 
     #[test]
     fn aliases_that_expand_too_far_are_named_as_the_cause() {

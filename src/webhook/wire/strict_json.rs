@@ -122,6 +122,15 @@ impl<'de> Visitor<'de> for ValueSeed<'_, 'de> {
         Ok(Json::Number(value.into()))
     }
 
+    // Only YAML has such integers. Like serde_json and kubectl, round them.
+    fn visit_i128<E: Error>(self, value: i128) -> Result<Json<'de>, E> {
+        self.visit_f64(value as f64)
+    }
+
+    fn visit_u128<E: Error>(self, value: u128) -> Result<Json<'de>, E> {
+        self.visit_f64(value as f64)
+    }
+
     fn visit_f64<E>(self, value: f64) -> Result<Json<'de>, E> {
         Ok(Number::from_f64(value).map_or(Json::Null, Json::Number))
     }
