@@ -23,9 +23,10 @@ pub(crate) fn scratch_directory() -> PathBuf {
     target.join("tmp")
 }
 
-/// The directory of cargo's profile, such as `target/debug`: the running test is in its `deps`.
+/// The directory of cargo's profile, such as `target/debug`: the running test is below its `build`.
 fn profile_directory() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the test binary");
-    let profile = test.ancestors().nth(2);
-    profile.expect("the test is in target/PROFILE/deps").to_owned()
+    let build = test.ancestors().find(|directory| directory.ends_with("build"));
+    let profile = build.and_then(Path::parent);
+    profile.expect("the test is below target/PROFILE/build").to_owned()
 }
