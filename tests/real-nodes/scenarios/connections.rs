@@ -119,9 +119,14 @@ async fn unreachable_sidecar_is_mentioned_and_stays_healthy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn earlier_crashes_are_not_blamed_for_a_blocked_port() {
     let (network, _nodes) = create_network("--validators 4", 4).await;
-    for _ in 0..2 {
+    // After a first crash the container restarts at once, so a poll of the StellarNode may never see it unready.
+    let restarts = r#"{.status.containerStatuses[?(@.name=="stellar-core")].restartCount}"#;
+    for count in 1..=2 {
         signal("validator-1", "-KILL");
-        network.wait_for_condition("validator-1", "Ready", "PodNotReady").await;
+        for state in [&format!("jsonpath={restarts}={count}"), "condition=Ready"] {
+            network.kubectl(&format!("wait pod/validator-1-0 --for={state} --timeout=7m"));
+        }
+        network.wait_for_condition("validator-1", "Ready", "PodReady").await;
         network.wait_until_all_vote().await;
     }
 
