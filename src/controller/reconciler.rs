@@ -133,6 +133,7 @@ async fn reconcile_node(
         stored.is_stopped_by_recovery = is_stopped_by_recovery;
 
         let decision = decide(node, &desired, &stored, &context.settings);
+        context.writer.confirm_owner(node, &decision.writes).await?;
 
         // `start_guard` locks the validator's seed and database until the writes are done, so that no other validator
         // starts with them meanwhile. `claim` records this node as their user.

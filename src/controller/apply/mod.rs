@@ -11,7 +11,7 @@ mod status;
 use super::resources::{BuildError, Obstacle};
 use crate::kubernetes::api::ApiError;
 
-pub(super) use objects::{annotate_stateful_set, apply_object, ensure_config_map};
+pub(super) use objects::{annotate_stateful_set, apply_object, confirm_owner_remains};
 pub use status::{StatusPatcher, WrittenStatus, recorder};
 
 /// The reason why a write failed.

@@ -5,17 +5,15 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{Patch, PatchParams, Preconditions};
-use kube::{Api, Client};
+use kube::api::{ListParams, Patch, PatchParams, Preconditions};
+use kube::{Api, Client, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::ApplyError;
-use crate::controller::resources;
-use crate::kubernetes::api::{apply_params, deadline, patch_params, preconditions_for};
+use crate::crd::StellarNode;
+use crate::kubernetes::api::{deadline, patch_params};
 use crate::kubernetes::watched;
-use crate::labels;
 
 /// A resource version that no object has, because etcd's first write is revision 2.
 ///
@@ -66,17 +64,18 @@ pub(crate) async fn annotate_stateful_set(
     Ok(())
 }
 
-/// Creates a ConfigMap or restores the operator's fields in it. Writes nothing if it is up to date.
+/// Fails with a conflict if the API server says that the node is gone or being deleted.
 ///
-/// Fails if the existing ConfigMap belongs to somebody else, or if the API server rejects the write.
-pub(crate) async fn ensure_config_map(api: &Api<ConfigMap>, desired: &Value) -> Result<(), ApplyError> {
-    let name = desired["metadata"]["name"].as_str().unwrap_or_default();
-    let existing = deadline(api.get_opt(name)).await?;
-    let needs_write = resources::lacks(existing.as_ref(), desired)?;
-    if !needs_write {
-        return Ok(());
-    }
+/// Call this after reading an object, and before a write that names the node as its owner. `kubectl delete
+/// --cascade=orphan` removes that owner, and the cache may still have the node. If the owner came back, Kubernetes would
+/// delete the object: a running validator's StatefulSet, or its PVC.
+pub(crate) async fn confirm_owner_remains(client: &Client, node: &StellarNode) -> Result<(), ApplyError> {
+    let api: Api<StellarNode> = Api::namespaced(client.clone(), &node.namespace().unwrap_or_default());
+    // The operator's role allows `list` and `watch` on StellarNodes, but not `get`.
+    let by_name = ListParams::default().fields(&format!("metadata.name={}", node.name_any()));
 
-    let preconditions = existing.as_ref().map(preconditions_for);
-    apply_object(api, desired, &apply_params(labels::MANAGER), preconditions.as_ref()).await
+    match deadline(api.list_metadata(&by_name)).await?.items.pop() {
+        Some(stored) if stored.uid() == node.uid() && stored.metadata.deletion_timestamp.is_none() => Ok(()),
+        _ => Err(ApplyError::Outdated),
+    }
 }

@@ -13,8 +13,9 @@ use super::decide::Answer;
 use super::rpc_preflight::RpcPreflight;
 use super::write::{Change, Write};
 use crate::controller::apply::preflight;
-use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object};
+use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object, confirm_owner_remains};
 use crate::controller::status::events::{EventReason, Events};
+use crate::crd::StellarNode;
 use crate::kubernetes::api::{ApiError, apply_params, deadline, delete_params_for_uid, patch_params};
 use crate::labels;
 use crate::peers::NodeId;
@@ -27,6 +28,15 @@ pub(crate) struct Writer {
 impl Writer {
     pub(crate) fn new(client: Client, events: Events) -> Self {
         Self { client, events }
+    }
+
+    /// Fails with a conflict if one of `writes` would make a deleted node an owner.
+    pub(crate) async fn confirm_owner(&self, node: &StellarNode, writes: &[Write]) -> Result<(), ApplyError> {
+        let uid = node.uid().unwrap_or_default();
+        if writes.iter().any(|write| write.sets_owner(&uid)) {
+            confirm_owner_remains(&self.client, node).await?;
+        }
+        Ok(())
     }
 
     /// Applies `writes` until one is rejected permanently, and returns the rejections. A write marked `may_fail` does

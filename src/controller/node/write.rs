@@ -85,6 +85,15 @@ impl Write {
         Self::new::<K>(&existing.name_any(), Change::Template(patch))
     }
 
+    /// Returns `true` if the write names the object with this UID as an owner.
+    pub(crate) fn sets_owner(&self, uid: &str) -> bool {
+        let (Change::Apply(body, ..) | Change::Metadata(body, _)) = &self.change else {
+            return false;
+        };
+        let mut owners = body["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+        owners.any(|owner| owner["uid"] == uid)
+    }
+
     pub(super) fn with_log(self, log: impl Into<String>) -> Self {
         Self {
             log: log.into(),

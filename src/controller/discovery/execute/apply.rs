@@ -22,11 +22,11 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, Preconditions};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object, ensure_config_map};
+use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object, confirm_owner_remains};
 use crate::controller::discovery::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::model::records::LastRestart;
 use crate::controller::model::rollout::RolloutRecord;
@@ -37,7 +37,9 @@ use crate::controller::resources::{self, BuildSettings};
 use crate::controller::rollout::plan::PlannedSlots;
 use crate::controller::rollout::restart::Method;
 use crate::crd::StellarNode;
-use crate::kubernetes::api::{apply_params, create_params, deadline, delete_params_for_uid, patch_params};
+use crate::kubernetes::api::{
+    apply_params, create_params, deadline, delete_params_for_uid, patch_params, preconditions_for,
+};
 use crate::kubernetes::template_edit;
 use crate::labels;
 pub(super) use inspection::stop_for_inspection;
@@ -470,8 +472,14 @@ async fn apply_template(
     // The config is written before the template, so that the new pod finds it. If the template were then rejected, the
     // next pod would combine the old template with the new config. The dry run detects that rejection in advance.
     apply_object(&api, &objects.stateful_set, &dry_run, Some(&preconditions)).await?;
-    let config_maps = Api::namespaced(client.clone(), namespace);
-    ensure_config_map(&config_maps, &objects.config_map).await?;
+
+    let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
+    let config_map = deadline(config_maps.get_opt(&labels::config_map_name(&node.name_any()))).await?;
+    confirm_owner_remains(client, node).await?;
+    if resources::lacks(config_map.as_ref(), &objects.config_map)? {
+        let seen = config_map.as_ref().map(preconditions_for);
+        apply_object(&config_maps, &objects.config_map, &params, seen.as_ref()).await?;
+    }
     apply_object(&api, &objects.stateful_set, &params, Some(&preconditions)).await
 }
 

@@ -10,6 +10,7 @@ mod foreign_stateful_sets;
 mod foreign_webhook;
 mod lost_machine;
 mod never_ready;
+mod node_orphaned;
 mod peers_list;
 mod restarted_by_hand;
 mod stuck_terminating;
