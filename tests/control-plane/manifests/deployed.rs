@@ -119,7 +119,7 @@ async fn reinstalling_the_operator_restarts_no_validator() {
     let pods_without_operator = deployed.validator_pod_uids();
     assert_ne!(pods_without_operator, original_pods);
 
-    deployed.reinstall();
+    deployed.apply_install();
     // The reinstalled operator finds its objects unchanged, and one address that changed meanwhile.
     wait_for("the list to have the new address", DEFAULT_TIMEOUT, async || {
         let ips = deployed.run_checked(

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 use serde_json::{Value, json};
-use test_kit::{DEFAULT_TIMEOUT, Output, TIMEOUT_FACTOR, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Output, TIMEOUT_FACTOR, Validators, block_on, wait_for};
 
 use crate::exclusive_cluster::ExclusiveCluster;
 use crate::rendering::{NAMESPACE, Objects};
@@ -57,29 +57,39 @@ pub(crate) struct Deployed {
 }
 
 impl Deployed {
-    /// Creates the namespace, applies these objects and waits until both replicas are Ready.
+    /// Creates the namespace, applies these objects and waits until the operator serves.
     pub(crate) fn install(objects: Objects) -> Self {
         let cluster = ExclusiveCluster::new();
         cluster.create_namespace();
         Self::install_in(cluster, objects)
     }
 
-    /// Applies these objects in an existing namespace and waits until both replicas are Ready.
+    /// Applies these objects in an existing namespace and waits until the operator serves.
     pub(crate) fn install_in(cluster: ExclusiveCluster, objects: Objects) -> Self {
         let manifests = runnable_manifests(objects);
-        let apply = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
-        cluster.kubectl(&apply, &manifests).expect_success("apply");
-        cluster.wait_for_operator_rollout();
-        Self { cluster, manifests }
+        let deployed = Self { cluster, manifests };
+        deployed.apply_install();
+        deployed
     }
 
-    /// Applies the same objects again, and waits until both replicas are Ready.
-    pub(crate) fn reinstall(&self) {
+    /// Applies the install's objects, and waits until both replicas are Ready and the webhook admits a StellarNode.
+    ///
+    /// Simulated pods start at once, so the replicas can be Ready before kubectl has created the last webhook
+    /// configuration. The leader writes its `caBundle` some seconds later.
+    pub(crate) fn apply_install(&self) {
         let apply = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
-        self.cluster
-            .kubectl(&apply, &self.manifests)
-            .expect_success("apply again");
+        self.cluster.kubectl(&apply, &self.manifests).expect_success("apply");
         self.cluster.wait_for_operator_rollout();
+
+        let mut probe = Validators::new(4).node(1);
+        probe["metadata"]["name"] = json!("probe");
+        probe["spec"]["suspended"] = json!(true);
+        let dry_run = ["create", "--namespace", NAMESPACE, "--dry-run=server", "-f", "-"];
+        block_on(wait_for("the webhook to answer", DEFAULT_TIMEOUT, async || {
+            let output = self.cluster.kubectl(&dry_run, &probe.to_string());
+            eprint!("{}", output.stderr);
+            output.success.then_some(())
+        }));
     }
 
     /// Applies manifests in the operator's namespace.

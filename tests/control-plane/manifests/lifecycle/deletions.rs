@@ -306,15 +306,7 @@ async fn network_resumes_after_install_yaml_is_deleted_twice() {
     .await;
     assert_eq!(seeds_and_pvcs(), before);
 
-    deployed.reinstall();
-    // If the replicas started before kubectl created a webhook configuration, its `caBundle` waits for a new leader.
-    let dry_run = ["create", "--namespace", NAMESPACE, "--dry-run=server", "-f", "-"];
-    wait_for("the webhook to answer", DEFAULT_TIMEOUT, async || {
-        let output = deployed.cluster().kubectl(&dry_run, &validators.node(1).to_string());
-        output.success.then_some(())
-    })
-    .await;
-
+    deployed.apply_install();
     let nodes = json!({ "apiVersion": "v1", "kind": "List", "items": [validators.node(1), validators.node(2)] });
     deployed.apply(&nodes.to_string());
     deployed.run_checked("kubectl wait stellarnodes --all --for=condition=Voting --timeout=270s");

@@ -35,7 +35,7 @@ pub use samples::plain_sample;
 pub use terminal::PseudoTerminal;
 pub use user_managed::UserManagedNodes;
 pub use validators::{EIGHT, FIVE, FOUR, SIX, THREE, TWO, Validators};
-pub use wait::{DEFAULT_TIMEOUT, TIMEOUT_FACTOR, wait_for};
+pub use wait::{DEFAULT_TIMEOUT, TIMEOUT_FACTOR, block_on, wait_for};
 
 /// The argument of `kubectl annotate` after which the admission policies allow the deletion of an object.
 pub const ALLOW_DELETION: &str = "stellar.org/allow-deletion=true";

@@ -44,6 +44,6 @@ pub async fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl AsyncFnM
 }
 
 /// Runs a future to completion from synchronous code inside the runtime.
-pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
 }
