@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use futures::future::try_join;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::archive::{Archive, Checkpoint, FileStatus, headers_path, scp_file};
@@ -98,22 +99,38 @@ impl Archive {
     /// Unless `check_all` is set, the walk stops one checkpoint after it has found a restorable ledger. That extra
     /// checkpoint is where Stellar RPC would start.
     pub(crate) async fn verify(&self, check_all: bool, on_checkpoint: impl Fn(u32)) -> Result<Verdict, BackupError> {
-        let newest = self.newest_checkpoint().await?.ok_or(BackupError::Empty)?;
-        let mut oldest_to_check = self.oldest_state().await?.unwrap_or(newest);
+        let (newest, oldest) = Box::pin(try_join(self.newest_checkpoint(), self.oldest_state())).await?;
+        let newest = newest.ok_or(BackupError::Empty)?;
+        let mut oldest = oldest.unwrap_or(newest);
         if check_all {
-            oldest_to_check = Box::pin(self.oldest_expected_state(oldest_to_check)).await?;
+            oldest = Box::pin(self.oldest_expected_state(oldest)).await?;
         }
 
+        // The root state is written after the first checkpoint, so it must exist once there are two checkpoints.
+        let has_several_checkpoints = oldest < newest;
+        let checks = try_join(
+            self.has_damaged_root_state(has_several_checkpoints),
+            self.walk(newest, oldest, check_all, on_checkpoint),
+        );
+        let (has_damaged_root_state, mut verdict) = Box::pin(checks).await?;
+        if has_damaged_root_state {
+            verdict.damaged_files.insert(ROOT_STATE.to_owned());
+        }
+        Ok(verdict)
+    }
+
+    /// Checks the checkpoints from `newest` backwards.
+    async fn walk(
+        &self,
+        newest: u32,
+        oldest_to_check: u32,
+        check_all: bool,
+        on_checkpoint: impl Fn(u32),
+    ) -> Result<Verdict, BackupError> {
         let mut verdict = Verdict {
             end: newest,
             ..Verdict::default()
         };
-        // The root state is written after the first checkpoint, so it must exist once there are two checkpoints.
-        let has_several_checkpoints = oldest_to_check < newest;
-        if Box::pin(self.has_damaged_root_state(has_several_checkpoints)).await? {
-            verdict.damaged_files.insert(ROOT_STATE.to_owned());
-        }
-
         let mut number = newest;
         let mut expected_ledger = None;
         let mut checkpoint_length = None;
