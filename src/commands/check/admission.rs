@@ -12,7 +12,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSche
 use serde_json::Value;
 
 use super::index::Objects;
-use super::manifests::Manifests;
+use super::nodes::Nodes;
 use super::{QUORUM_SET, Report, RuleSet, SourceObject, api_server, env_from, schema, selectors};
 use crate::admission::mutate::mutate;
 use crate::admission::validate::validate;
@@ -29,7 +29,7 @@ impl SourceObject<'_> {
     pub(super) fn apply_rules(
         &self,
         objects: &Objects<'_>,
-        context: &Manifests,
+        context: &Nodes,
         schema: Option<&JSONSchemaProps>,
     ) -> Report {
         let rules = RuleSet::for_object(&self.object);
@@ -74,7 +74,7 @@ impl SourceObject<'_> {
         report
     }
 
-    fn check_stellar_node(&self, context: &Manifests, schema: Option<&JSONSchemaProps>, report: &mut Report) {
+    fn check_stellar_node(&self, context: &Nodes, schema: Option<&JSONSchemaProps>, report: &mut Report) {
         let mut object = self.object.clone();
         if let Some(schema) = schema {
             schema::prune(schema, &mut object);
@@ -101,7 +101,7 @@ impl SourceObject<'_> {
 ///
 /// Returns a copy of the errors that only quote the deserialiser, which `merge_errors` may replace with better
 /// messages.
-fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) -> Vec<FieldError> {
+fn run_webhook(object: &mut Value, context: &Nodes, report: &mut Report) -> Vec<FieldError> {
     let stored_object = None;
     let mutation = mutate(&Json::from(&*object), stored_object, context);
     report.warnings.extend(mutation.warnings);
@@ -118,7 +118,7 @@ fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) -> 
 }
 
 /// Computes how many failures a validator's quorum set tolerates. Returns `None` if the set is unknown or invalid.
-fn tolerance(node: &Value, context: &Manifests) -> Option<Tolerance> {
+fn tolerance(node: &Value, context: &Nodes) -> Option<Tolerance> {
     let spec: StellarNodeSpec = serde_json::from_value(node["spec"].clone()).ok()?;
     let Some(generated_quorum) = spec.validator_config.as_ref()?.quorum.as_ref() else {
         // The quorum set is written in the spec. The public key tells which entry is the validator itself. Without

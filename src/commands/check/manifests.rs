@@ -1,8 +1,5 @@
 //! Reads manifests from files, directories and kustomizations, accepting the same input as kubectl.
-//!
-//! [`Manifests`] then stands in for the cluster, so that the webhook's rules can look up other StellarNodes.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -13,9 +10,7 @@ use serde_json::Value;
 use serde_saphyr::budget::BudgetBreach;
 
 use super::CheckError;
-use crate::admission::context::Context;
 use crate::core_config;
-use crate::crd::{Network, NodeType, StellarNode};
 use crate::util::text::without_seeds;
 use crate::webhook::wire::strict_json::Strict;
 
@@ -241,61 +236,6 @@ pub(crate) fn flatten_list(mut document: Value) -> Vec<Value> {
             vec![document]
         }
         None => vec![document],
-    }
-}
-
-/// The input's StellarNodes by namespace. Nodes that cannot be deserialised are left out, and reported by the rules.
-pub(super) struct Manifests(BTreeMap<String, Vec<StellarNode>>);
-
-impl Manifests {
-    pub(super) fn new(nodes: impl Iterator<Item = StellarNode>) -> Self {
-        let mut by_namespace: BTreeMap<String, Vec<StellarNode>> = BTreeMap::new();
-        for node in nodes {
-            let namespace = node.metadata.namespace.clone().unwrap_or_default();
-            by_namespace.entry(namespace).or_default().push(node);
-        }
-        Self(by_namespace)
-    }
-
-    fn in_namespace<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a StellarNode> {
-        self.0.get(namespace).into_iter().flatten()
-    }
-
-    /// Returns the names of the validators in the same group as `validator` that are not suspended.
-    pub(super) fn group_members(&self, validator: &StellarNode) -> Vec<String> {
-        let namespace = validator.metadata.namespace.as_deref().unwrap_or_default();
-        let group = group_key(validator);
-
-        self.in_namespace(namespace)
-            .filter(|node| !node.spec.suspended && group_key(node) == group)
-            .filter_map(|node| node.metadata.name.clone())
-            .collect()
-    }
-}
-
-/// Returns the peer list and the network, which together identify a validator's group within its namespace.
-fn group_key(node: &StellarNode) -> Option<(&str, Network)> {
-    let config = node.spec.validator_config.as_ref()?;
-    Some((config.known_peers_config_map(), Network::parse(&node.spec.network)))
-}
-
-impl Context for Manifests {
-    fn node(&self, namespace: &str, name: &str) -> Option<StellarNode> {
-        self.in_namespace(namespace)
-            .find(|node| node.metadata.name.as_deref() == Some(name))
-            .cloned()
-    }
-
-    fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
-        self.in_namespace(namespace)
-            .filter(|node| node.spec.node_type == NodeType::Validator)
-            .for_each(visit);
-    }
-
-    fn each_consumer(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
-        self.in_namespace(namespace)
-            .filter(|node| node.spec.node_type != NodeType::Validator)
-            .for_each(visit);
     }
 }
 

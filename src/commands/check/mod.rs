@@ -31,6 +31,7 @@ pub(crate) mod manifests;
 mod misplaced_label;
 #[cfg(test)]
 mod mistakes_tests;
+mod nodes;
 mod organisation;
 #[cfg(test)]
 mod overlay_tests;
@@ -67,7 +68,8 @@ use crate::util::terminal::Terminal;
 use crate::util::text::plain;
 use crate::webhook::wire::response::{bounded_errors, bounded_warnings};
 use index::Objects;
-use manifests::{Manifests, flatten_list, list_files, parse_documents, read, read_config, render_kustomization};
+use manifests::{flatten_list, list_files, parse_documents, read, read_config, render_kustomization};
+use nodes::Nodes;
 
 /// Exit code if a manifest has an error.
 pub(crate) const EXIT_INVALID: u8 = 1;
@@ -263,7 +265,7 @@ pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
     let mut unreadable = Vec::new();
     let sources = parse_objects(files, &mut unreadable);
     let objects = Objects::new(&sources);
-    let stellar_nodes = Manifests::new(sources.iter().filter_map(SourceObject::node));
+    let stellar_nodes = Nodes::new(sources.iter().filter_map(SourceObject::node));
     let schema = crd::schema();
 
     let mut reports = Vec::new();
