@@ -48,14 +48,23 @@ HISTORY="curl -sf http://history.stellar.org/prd/core-testnet/core_testnet_003/{
 /// Fails if the node is not a validator, if it lacks a quorum set on a network without a default, or if stellar-core
 /// would refuse the settings. In the last case, the error lists all problems.
 pub fn base_config(spec: &StellarNodeSpec) -> Result<String, ConfigError> {
+    Ok(document::write(&base_table(spec)?))
+}
+
+/// Like [`base_config`], but returns the parsed config.
+pub(super) fn base_table(spec: &StellarNodeSpec) -> Result<Table, ConfigError> {
     let (Some(config), NodeType::Validator) = (&spec.validator_config, spec.node_type) else {
         return Err(ConfigError::NoValidator);
     };
-    config_of(config, &spec.network, &spec.version)
+    checked_table(config, &spec.network, &spec.version)
 }
 
 /// Like [`base_config`], but takes the relevant fields of the spec separately.
 pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Result<String, ConfigError> {
+    Ok(document::write(&checked_table(config, network, version)?))
+}
+
+fn checked_table(config: &ValidatorConfig, network: &str, version: &str) -> Result<Table, ConfigError> {
     let core_version = Keys::of(version);
     let problems = check_validator(config, core_version);
     if !problems.is_empty() {
@@ -78,7 +87,7 @@ pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Resu
         base.remove("QUORUM_SET");
     }
 
-    Ok(document::write(&base))
+    Ok(base)
 }
 
 /// Returns the problems that appear only when a validator's settings are merged, each with the field to correct.

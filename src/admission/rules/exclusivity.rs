@@ -30,6 +30,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     check_peer_list_name(namespace, name, peer_list, context, verdict);
     check_service_name(namespace, name, context, verdict);
 
+    let config_map = labels::config_map_name(name);
     let mut other_networks = Vec::new();
     let mut config_map_name_is_taken = false;
     context.each_validator(namespace, &mut |other| {
@@ -41,7 +42,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
         }
 
         let other_peer_list = other_config.known_peers_config_map();
-        config_map_name_is_taken |= is_config_map_of(name, other_peer_list);
+        config_map_name_is_taken |= other_peer_list == config_map;
         // Parsing allocates, and most neighbours have the same text.
         let is_same_network =
             Some(other.spec.network.as_str()) == network_text || Network::parse(&other.spec.network) == network;
@@ -66,7 +67,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     });
 
     if config_map_name_is_taken {
-        verdict.error(config_map_name_in_use(name));
+        verdict.error(config_map_name_in_use(name, &config_map));
     }
     if !other_networks.is_empty() {
         other_networks.sort();
@@ -116,12 +117,13 @@ pub(crate) fn check_consumer_name(node: &Json<'_>, context: &dyn Context, verdic
     let namespace = raw::namespace(node);
     let name = raw::name(node);
 
+    let config_map = labels::config_map_name(name);
     let mut config_map_name_is_taken = false;
     let mut budget_name_is_taken = false;
     let mut service_owner = None;
     context.each_validator(namespace, &mut |other| {
         if let Some(config) = &other.spec.validator_config {
-            config_map_name_is_taken |= is_config_map_of(name, config.known_peers_config_map());
+            config_map_name_is_taken |= config.known_peers_config_map() == config_map;
             // The validators' PodDisruptionBudget is named after their peer list.
             budget_name_is_taken |= config.known_peers_config_map() == name;
         }
@@ -133,7 +135,7 @@ pub(crate) fn check_consumer_name(node: &Json<'_>, context: &dyn Context, verdic
     });
 
     if config_map_name_is_taken {
-        verdict.error(config_map_name_in_use(name));
+        verdict.error(config_map_name_in_use(name, &config_map));
     }
     if budget_name_is_taken {
         verdict.error(FieldError::invalid(
@@ -159,12 +161,7 @@ fn service_name_in_use(service: &str, other: &str) -> FieldError {
     )
 }
 
-fn is_config_map_of(node: &str, config_map: &str) -> bool {
-    config_map.strip_suffix(labels::CONFIG_SUFFIX) == Some(node)
-}
-
-fn config_map_name_in_use(name: &str) -> FieldError {
-    let config_map = labels::config_map_name(name);
+fn config_map_name_in_use(name: &str, config_map: &str) -> FieldError {
     FieldError::invalid(
         "metadata.name",
         format!(

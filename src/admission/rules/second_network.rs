@@ -7,6 +7,7 @@
 
 use super::group;
 use crate::admission::context::Context;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::crd::{Network, StellarNode};
 use crate::kubernetes::field_error::FieldError;
@@ -61,9 +62,12 @@ pub(super) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Ve
 
     let mut has_others = false;
     let mut has_same_id = false;
-    group::each_on_peer_list(node, context, |other, _| {
-        has_others = true;
-        has_same_id |= stored_network_id(other) == Some(id);
+    let is_on_peer_list = group::peer_list_filter(node);
+    context.each_validator(raw::namespace(node), &mut |other| {
+        if is_on_peer_list(other) {
+            has_others = true;
+            has_same_id |= stored_network_id(other) == Some(id);
+        }
     });
 
     if has_others && !has_same_id {

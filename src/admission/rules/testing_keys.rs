@@ -10,6 +10,7 @@
 
 use super::group;
 use crate::admission::context::Context;
+use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::TestingKeys;
 use crate::kubernetes::field_error::FieldError;
@@ -90,13 +91,19 @@ pub(in crate::admission) fn check_change(
 /// Returns the testing keys of up to [`MAX_COMPARED`] other validators in the group that are in `state`.
 fn keys_of_others(node: &Json<'_>, context: &dyn Context, state: State) -> Vec<TestingKeys> {
     let mut found = Vec::new();
-    group::each_in_private_group(node, context, |other, config| {
+    let is_in_group = group::private_group_filter(node);
+    context.each_validator(raw::namespace(node), &mut |other| {
         let peers = other.status.as_ref().and_then(|status| status.peers.as_ref());
         let other_state = match peers {
             Some(peers) if peers.public_key.is_some() => State::Started,
             _ => State::NeverStarted,
         };
-        if other_state == state && found.len() < MAX_COMPARED {
+        // The group comes last, because it compares strings, and a namespace can have thousands of validators.
+        if found.len() < MAX_COMPARED
+            && other_state == state
+            && is_in_group(other)
+            && let Some(config) = &other.spec.validator_config
+        {
             found.push(TestingKeys::from_config(config.core_config.as_deref()));
         }
     });

@@ -101,7 +101,7 @@ impl QuorumSet {
     ///
     /// Returns `None` if the node is not a validator, or if stellar-core would refuse its config.
     pub fn of_validator(spec: &StellarNodeSpec, own_key: &str) -> Option<Self> {
-        let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
+        let base = base::base_table(spec).ok()?;
         let mut set = parse_quorum(&config_for_member(&base, own_key), Some(own_key)).into_valid_set()?;
         set.sort();
         Some(set)
@@ -116,6 +116,11 @@ impl QuorumSet {
         }
         Parser::new(&document, own_key.unwrap_or(SELF)).parse().set
     }
+}
+
+/// Returns `true` if the text of a `quorumSet` has `[[VALIDATORS]]` entries.
+pub(crate) fn has_validator_entries(text: &str) -> bool {
+    document::parse_untrusted("quorumSet", text).is_ok_and(|document| document.contains_key("VALIDATORS"))
 }
 
 /// Parses the quorum set of a validator whose key is unknown, to estimate how many failures the set tolerates.

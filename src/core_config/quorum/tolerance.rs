@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::table::QuorumSet;
 use super::{SELF, parse_weakest_member_quorum};
-use crate::core_config::{base, document};
+use crate::core_config::base;
 use crate::crd::StellarNodeSpec;
 
 /// The failures that a quorum set tolerates before the validator stops.
@@ -29,7 +29,7 @@ impl Tolerance {
     ///
     /// A validator whose key is not known appears as `$self`.
     pub fn of(spec: &StellarNodeSpec) -> Option<Self> {
-        let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
+        let base = base::base_table(spec).ok()?;
         let set = parse_weakest_member_quorum(&base).set?;
         if set.keys().is_empty() {
             return None;

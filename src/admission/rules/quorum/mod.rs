@@ -76,8 +76,9 @@ pub(super) fn check_size(node: &Json<'_>, context: &dyn Context, verdict: &mut V
 
     // The count starts with this validator.
     let mut active_count = 1;
-    group::each_in_private_group(node, context, |other, _| {
-        if !other.spec.suspended {
+    let is_in_group = group::private_group_filter(node);
+    context.each_validator(raw::namespace(node), &mut |other| {
+        if !other.spec.suspended && is_in_group(other) {
             active_count += 1;
         }
     });

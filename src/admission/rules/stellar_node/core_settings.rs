@@ -9,6 +9,7 @@ use crate::admission::context::Context;
 use crate::admission::raw;
 use crate::admission::rules::{exclusivity_archives, history, pod, quorum};
 use crate::admission::verdict::Verdict;
+use crate::core_config::quorum::has_validator_entries;
 use crate::core_config::{self, Keys, pitfalls};
 use crate::crd::{Network, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
@@ -114,7 +115,7 @@ fn check_without_own_entry(node: &Json<'_>, config: &ValidatorConfig, context: &
     const EXPLANATION: &str = "a validator that is listed in this quorum set has its own entry removed at startup, and \
         stellar-core would refuse the remaining set";
 
-    if config.quorum_set.is_none() {
+    if !config.quorum_set.as_deref().is_some_and(has_validator_entries) {
         return;
     }
 
