@@ -15,6 +15,7 @@ use serde_json::Value;
 use serde_saphyr::DuplicateKeyPolicy;
 
 use super::proxy;
+use crate::util::yaml;
 
 /// The fields whose value is a path, which is relative to the kubeconfig.
 const PATH_FIELDS: [&str; 4] = ["certificate-authority", "client-certificate", "client-key", "tokenFile"];
@@ -118,11 +119,10 @@ fn read_file(file: &Path) -> Result<Vec<Value>, LoadError> {
     let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
 
     let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
-    let mut documents: Vec<Value> =
-        serde_saphyr::from_multiple_with_options(&text, options).map_err(|error| LoadError::Syntax {
-            file: file.to_owned(),
-            line: error.location().map_or(1, |location| location.line()),
-        })?;
+    let mut documents: Vec<Value> = yaml::from_documents(&text, options).map_err(|error| LoadError::Syntax {
+        file: file.to_owned(),
+        line: error.location().map_or(1, |location| location.line()),
+    })?;
 
     let directory = file.parent().unwrap_or(file);
     for document in &mut documents {

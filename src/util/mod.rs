@@ -21,3 +21,4 @@ pub mod telemetry;
 pub(crate) mod terminal;
 pub mod text;
 pub(crate) mod wrap;
+pub mod yaml;

@@ -12,6 +12,7 @@ use serde_saphyr::budget::BudgetBreach;
 use super::CheckError;
 use crate::core_config;
 use crate::util::text::without_seeds;
+use crate::util::yaml;
 use crate::webhook::wire::strict_json::Strict;
 
 const MAX_FILE_BYTES: u64 = 64 << 20;
@@ -151,7 +152,7 @@ pub(crate) fn parse_documents(file: &str, text: &str) -> Result<Vec<Value>, Chec
     };
     // As for kubectl, `defaultMode: 0440` is octal.
     let options = serde_saphyr::options! { budget: budget, legacy_octal_numbers: true };
-    let documents = serde_saphyr::from_multiple_with_options(text, options);
+    let documents = yaml::from_documents(text, options);
 
     let file = file.to_owned();
     let documents: Vec<Document<{ usize::MAX }>> =
@@ -256,6 +257,7 @@ mod tests {
             ("0", json!(0)),
             ("0.5", json!(0.5)),
             ("'0440'", json!("0440")),
+            ("12345e678", json!("12345e678")),
             ("18446744073709551615", json!(u64::MAX)),
             ("18446744073709551616", json!(1.844_674_407_370_955_2e19)),
             ("-9223372036854775809", json!(-9.223_372_036_854_776e18)),
@@ -267,8 +269,8 @@ mod tests {
     }
 
     #[test]
-    fn commit_hash_that_looks_like_an_infinite_number_gets_advice() {
-        let error = parse_documents("a.yaml", "commit: 12345e678").unwrap_err();
+    fn infinite_number_gets_advice() {
+        let error = parse_documents("a.yaml", "a: .inf").unwrap_err();
 
         assert!(
             error.to_string().ends_with("if this is text, put it in quotes"),

@@ -69,7 +69,8 @@ pub(crate) fn render_chart(namespace: &str, arguments: &[&str]) -> String {
 
 /// Parses the objects in a YAML text; a duplicate fails the test.
 pub(crate) fn parse_objects(yaml: &str) -> Objects {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(yaml).expect("YAML");
+    let documents: Vec<Value> =
+        stellar_k8s::util::yaml::from_documents(yaml, serde_saphyr::Options::default()).expect("YAML");
     let mut objects = Objects::new();
     for object in documents.into_iter().filter(|document| !document.is_null()) {
         let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
