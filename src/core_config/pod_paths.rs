@@ -29,6 +29,8 @@ pub const CONFIG_DIR: &str = "/config";
 pub const CONFIG_FILE: &str = "/config/stellar-core.cfg";
 /// The connection service file for a PostgreSQL database, which `render-config` writes next to the config for `new-db`.
 pub(crate) const POSTGRES_SERVICE: &str = "pg_service.conf";
+/// The file next to that with the database's password, because a service file cannot hold every password.
+pub(crate) const POSTGRES_PASSWORD: &str = "pg-password";
 /// The file next to the config that contains the path of an SQLite database named by a Secret. It is for the `new-db`
 /// script in pod templates of formats 4 and 5.
 pub(crate) const SQLITE_PATH: &str = "sqlite-path";

@@ -149,16 +149,20 @@ impl RenderError {
     }
 }
 
-/// Returns the name and content of the file that tells the `new-db` container how to reach `database`.
+/// Returns the names and contents of the files that tell the `new-db` container how to reach `database`.
 ///
 /// Returns `None` if the connection string cannot be parsed.
-fn database_connection_file(database: &str) -> Option<(&'static str, String)> {
+fn database_connection_files(database: &str) -> Option<Vec<(&'static str, String)>> {
     match database.split_once("://")? {
-        ("sqlite3", path) => Some((pod_paths::SQLITE_PATH, format!("{path}\n"))),
+        ("sqlite3", path) => Some(vec![(pod_paths::SQLITE_PATH, format!("{path}\n"))]),
         // A PostgreSQL connection string is either a URI to convert, or already has `key=value` pairs after the scheme.
         (_, rest) => {
             let keywords = postgres::keywords(database).unwrap_or_else(|| rest.to_owned());
-            Some((pod_paths::POSTGRES_SERVICE, postgres::service_file(&keywords)?))
+            let password = postgres::value(&keywords, "password").unwrap_or_default();
+            Some(vec![
+                (pod_paths::POSTGRES_SERVICE, postgres::service_file(&keywords)?),
+                (pod_paths::POSTGRES_PASSWORD, password),
+            ])
         }
     }
 }
@@ -217,7 +221,8 @@ impl RenderConfig {
         })?;
 
         write_private(&self.out, &config).map_err(RenderError::writing("config", &self.out))?;
-        if let Some((name, text)) = database.as_deref().and_then(database_connection_file) {
+        let connection_files = database.as_deref().and_then(database_connection_files);
+        for (name, text) in connection_files.unwrap_or_default() {
             let file = self.out.with_file_name(name);
             write_private(&file, &text).map_err(RenderError::writing("database connection file", &file))?;
         }

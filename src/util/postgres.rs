@@ -7,6 +7,8 @@ use percent_encoding::percent_decode_str;
 const SCHEMES: [&str; 2] = ["postgresql://", "postgres://"];
 
 const SERVICE_HEADER: &str = "[core]\n";
+/// The longest password that fits on a line of a service file in every libpq.
+const MAX_SERVICE_PASSWORD_BYTES: usize = 240;
 
 /// How the keywords of libpq 18 begin, and those of SOCI, through which stellar-core calls it.
 const KEYWORD_PREFIXES: &str = "application_name authtype channel_binding client_encoding connect_timeout dbname \
@@ -129,16 +131,31 @@ fn is_known(keyword: &str) -> bool {
 /// Converts keywords to a service file that defines the service `core`. This keeps the password out of psql's
 /// arguments.
 ///
-/// Returns `None` if an `=` or a closing quote is missing. The keywords themselves are not checked.
+/// libpq trims each line and limits its length, so the file omits a password that would not survive that. Returns
+/// `None` if an `=` or a closing quote is missing. The keywords themselves are not checked.
 pub(crate) fn service_file(keywords: &str) -> Option<String> {
+    let fits = |password: &str| password.len() <= MAX_SERVICE_PASSWORD_BYTES && password.trim_ascii_end() == password;
+
+    let mut pairs = parse_keywords(keywords)?;
+    if value(keywords, "password").is_some_and(|password| !fits(&password)) {
+        pairs.retain(|(keyword, _)| *keyword != "password");
+    }
+
     // Reverse the order: for a repeated keyword, the last value wins in a string, but the first wins in a file.
-    let pairs = parse_keywords(keywords)?;
     let pairs = pairs
         .iter()
         .rev()
         .map(|(keyword, value)| current_spelling(keyword, value));
     let lines: String = pairs.map(|(keyword, value)| format!("{keyword}={value}\n")).collect();
     Some(format!("{SERVICE_HEADER}{lines}"))
+}
+
+/// Returns the value of a keyword. As in libpq, the last one wins.
+pub(crate) fn value(keywords: &str, wanted: &str) -> Option<String> {
+    let pairs = parse_keywords(keywords)?;
+    let mut pairs = pairs.iter().map(|(keyword, value)| current_spelling(keyword, value));
+    let (_, value) = pairs.rfind(|(keyword, _)| *keyword == wanted)?;
+    Some(value.to_owned())
 }
 
 fn parse_keywords(keywords: &str) -> Option<Vec<(&str, String)>> {
@@ -202,6 +219,7 @@ mod tests {
             (r"password='p= \'w' user=a\ b", Some("user=a b\npassword=p= 'w\n")),
             ("host=db\tuser=a\r\ndbname=b\n", Some("dbname=b\nuser=a\nhost=db\n")),
             ("requiressl=1", Some("sslmode=require\n")),
+            ("password=old host=db password='new '", Some("host=db\n")),
             ("password='open", None),
             ("host=db core", None),
         ] {

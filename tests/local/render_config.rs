@@ -310,6 +310,21 @@ fn database_password_appears_only_in_the_config() {
 }
 
 #[test]
+fn password_that_a_service_file_cannot_hold_reaches_psql_whole() {
+    let long = "x".repeat(2000);
+
+    for (password, encoded) in [("walnut ", "walnut%20"), (&long, &long)] {
+        let pod = Pod::new();
+
+        let output = render_with_database(&pod, &format!("postgresql://:{encoded}@db"), "Known");
+
+        assert!(output.status.success(), "{}", printed(&output));
+        assert_eq!(pod.read("pg_service.conf"), "[core]\nhost=db\n");
+        assert_eq!(pod.read("pg-password"), password);
+    }
+}
+
+#[test]
 fn invalid_database_fails_without_leaking_it_or_changing_the_config() {
     let pod = Pod::new();
     assert!(render_with_database(&pod, DATABASE, "Preferred").status.success());

@@ -181,11 +181,11 @@ pub(super) fn programs(command: &str) -> Vec<&str> {
 }
 
 /// Checks a PostgreSQL connection. `value` returns the value of a libpq keyword, such as `sslmode`.
-pub(super) fn check_connection<'a>(value: impl Fn(&str) -> Option<&'a str>, node: &mut ImportedNode) {
+pub(super) fn check_connection(value: impl Fn(&str) -> Option<String>, node: &mut ImportedNode) {
     for keyword in LIBPQ_FILE_KEYWORDS {
         // Neither value names a file: an empty value selects the default, and `system` the system's trusted roots.
-        if let Some(path) = value(keyword).filter(|path| !["", "system"].contains(path)) {
-            check_file(&format!("{keyword} of DATABASE"), path, node);
+        if let Some(path) = value(keyword).filter(|path| !["", "system"].contains(&path.as_str())) {
+            check_file(&format!("{keyword} of DATABASE"), &path, node);
         }
     }
 

@@ -16,15 +16,20 @@ use super::error::StartError;
 use super::host::{Host, Operation};
 use super::observation::Observation;
 use super::process::{self, Until};
-use crate::core_config::pod_paths::{CONFIG_DIR, POSTGRES_SERVICE};
+use crate::core_config::pod_paths::{CONFIG_DIR, POSTGRES_PASSWORD, POSTGRES_SERVICE};
 use crate::pod::history::layout::collect_hashes;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Runs a statement and returns its output. The connection settings come from a file that `render-config` has written.
+/// Runs a statement and returns its output. The connection settings come from files that `render-config` has written.
 fn run_sql(host: &Host, operation: Operation, statement: &str) -> io::Result<String> {
     let mut psql = host.command("psql");
     psql.env("PGSERVICEFILE", host.path(Path::new(CONFIG_DIR).join(POSTGRES_SERVICE)));
+    let password = host.read_text(Path::new(CONFIG_DIR).join(POSTGRES_PASSWORD));
+    // Without a password in the connection string, the container's own variable applies, as it does to stellar-core.
+    if let Some(password) = password.filter(|password| !password.is_empty()).present() {
+        psql.env("PGPASSWORD", password);
+    }
     psql.args(["service=core", "--no-psqlrc", "--no-password", "-qAtc", statement]);
 
     match process::run(

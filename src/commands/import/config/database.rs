@@ -71,16 +71,15 @@ fn sqlite_files(path: &str) -> Vec<String> {
 
 /// Returns the libpq connection string, with a placeholder for the host if that was local to the old machine or pod.
 fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
-    // The service file format has one `keyword=value` per line, which `connection_value` can search.
-    let settings = postgres::service_file(keywords).unwrap_or_default();
+    let value = |keyword: &str| postgres::value(keywords, keyword);
     // libpq connects to `hostaddr` if both are set.
-    let host_key = if connection_value(&settings, "hostaddr").is_some() {
+    let host_key = if value("hostaddr").is_some() {
         "hostaddr"
     } else {
         "host"
     };
-    let host = connection_value(&settings, host_key).unwrap_or_default();
-    dependencies::check_connection(|key| connection_value(&settings, key), node);
+    let host = value(host_key).unwrap_or_default();
+    dependencies::check_connection(value, node);
 
     if !host.split(',').all(hosts::is_local) {
         for name in host.split(',') {
@@ -98,7 +97,7 @@ fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
          secrets/database.env"
     });
 
-    let password = if connection_value(&settings, "password").is_none() {
+    let password = if value("password").is_none() {
         format!(" password={FILL_IN}")
     } else {
         String::new()
@@ -106,11 +105,4 @@ fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
     // Remove the old host. A quoted value is not matched, which is harmless: libpq uses the last value of a keyword.
     let other_keywords = format!(" {keywords} ").replace(&format!(" {host_key}={host} "), " ");
     format!("{}{password} {host_key}={FILL_IN}", other_keywords.trim())
-}
-
-/// Looks up a keyword in connection settings that have one `keyword=value` per line.
-fn connection_value<'a>(settings: &'a str, keyword: &str) -> Option<&'a str> {
-    settings
-        .lines()
-        .find_map(|line| line.strip_prefix(keyword)?.strip_prefix('='))
 }

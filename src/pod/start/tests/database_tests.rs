@@ -285,6 +285,15 @@ fn failed_query_for_the_database_owner_blocks_the_start() {
 }
 
 #[test]
+fn psql_gets_the_password_that_render_config_has_written() {
+    let pod = postgres(NO_TABLES, &[]);
+    pod.write("../config/pg-password", "walnut ");
+    pod.install("psql", "#!/bin/sh\ntest \"$PGPASSWORD\" = 'walnut ' && cat ../tables");
+
+    assert!(pod.starts());
+}
+
+#[test]
 fn without_psql_start_needs_buckets_and_a_database_core_can_open() {
     let pod = postgres(SOME_TABLES, &[]);
     // The exit code of a wrapper that does not find its program.
