@@ -41,6 +41,14 @@ async fn recovery_spreads_no_crashing_change() {
     let (network, nodes) = create_failed_rollout(&json!({ "probes": { "startup": probe } })).await;
     assert_eq!(templates_with(&network, COMMAND), ["validator-1"]);
 
+    // `validator-1` votes for a moment at each start, which would end the halt before the others report it.
+    wait_for("a long back-off of validator-1", 2 * LONG, async || {
+        sleep(Duration::from_secs(3)).await;
+        let fields = "{.status.containerStatuses[*].state.waiting.message}";
+        let message = network.kubectl(&format!("get pod validator-1-0 -o jsonpath={fields}"));
+        (message.contains("back-off 2m40s") || message.contains("back-off 5m0s")).then_some(())
+    })
+    .await;
     network.allow_deletion("pvc/data-validator-2-0");
     network.kubectl("delete pvc/data-validator-2-0 pod/validator-2-0");
     network
