@@ -165,6 +165,9 @@ pub struct Validator {
     pub workload: Option<Workload>,
     /// The pod, even if it is terminating.
     pub pod: Option<Pod>,
+    /// Whether a direct or indirect owner of a StellarNode's pod was deleted, so that the garbage collector may delete
+    /// the pod at any moment.
+    pub(crate) has_deleted_owner: bool,
     /// The state that only a user-managed node has. `None` for a StellarNode.
     pub(crate) user_managed: Option<Box<UserManagedNode>>,
     /// Whether a StellarNode's pod has a `health` sidecar. Always `false` for a user-managed node.
@@ -228,6 +231,7 @@ impl Validator {
             verdict: Verdict::default(),
             workload: None,
             pod: None,
+            has_deleted_owner: false,
             user_managed: None,
             has_sidecar: false,
             diagnostics_target: None,
@@ -311,15 +315,20 @@ impl Validator {
 
     /// Returns `true` if the pod is voting, but Kubernetes may replace it at any moment.
     ///
-    /// That is the case if the pod is outdated, or if the StatefulSet controller has not yet seen the latest spec.
+    /// That is the case if its owner was deleted, or if its StatefulSet has an update to roll out.
     pub fn is_about_to_go(&self) -> bool {
+        self.is_wanted() && self.is_voting() && (self.has_deleted_owner || self.awaits_automatic_update())
+    }
+
+    /// Returns `true` if the StatefulSet controller updates the pod by itself, and the pod is outdated or that
+    /// controller has not yet seen the latest spec.
+    fn awaits_automatic_update(&self) -> bool {
         let (Some(workload), Some(pod)) = (&self.workload, &self.pod) else {
             return false;
         };
 
         let is_update_pending = !workload.is_spec_observed() || workload.is_outdated(pod);
-        let is_replaced_automatically = !workload.has_manual_update_strategy();
-        self.is_wanted() && self.is_voting() && is_update_pending && is_replaced_automatically
+        is_update_pending && !workload.has_manual_update_strategy()
     }
 
     /// Returns what prevents the pod from being created or from running, if anything is known to.

@@ -90,6 +90,7 @@ pub(crate) fn to_validator(
         mirror: membership_from_status(node, &id),
         verdict: reconcile_progress,
         workload,
+        has_deleted_owner: pod.is_some_and(|pod| has_deleted_owner(pod, stateful_set, node)),
         pod: pod.map(|pod| Pod {
             // A follower counts too, because it also runs without the node's current quorum set.
             has_older_quorum_set: has_older_quorum_set(node, pod) || is_follower(pod),
@@ -97,6 +98,23 @@ pub(crate) fn to_validator(
         }),
         ..Validator::new(id, Network::parse(&node.spec.network), list)
     })
+}
+
+/// Returns `true` if the pod's StatefulSet was deleted, or belongs to an earlier StellarNode of the same name.
+///
+/// The garbage collector can lag far behind such a deletion, for example while it does not know the kind StellarNode.
+fn has_deleted_owner(pod: &KubePod, stateful_set: Option<&StatefulSet>, node: &StellarNode) -> bool {
+    let Some(set) = stateful_set else {
+        // A pod that was orphaned on purpose has no controller, and stays.
+        let mut owners = pod.owner_references().iter();
+        return owners.any(|owner| owner.controller == Some(true));
+    };
+
+    let mut owners = set.owner_references().iter();
+    let is_of_earlier_node = owners.any(|owner| {
+        owner.kind == labels::KIND && owner.name == node.name_any() && Some(&owner.uid) != node.metadata.uid.as_ref()
+    });
+    is_of_earlier_node || set.metadata.deletion_timestamp.is_some()
 }
 
 /// Returns `true` if the pod was built with a different quorum set than the node has now.

@@ -178,6 +178,43 @@ fn readiness_comes_from_core_container_only_in_operator_built_pods() {
     }
 }
 
+/// The garbage collector can lag. If such a pod counted as a voter, a second validator could restart just before it goes.
+#[test]
+fn voting_pod_is_about_to_go_once_its_owner_is_deleted() {
+    let controller = |kind: &str, uid: &str| {
+        let owner = json!({ "apiVersion": "", "kind": kind, "name": "validator-1", "uid": uid, "controller": true });
+        json!([owner])
+    };
+    let owned_by = |kind, uid| Some(json!({ "ownerReferences": controller(kind, uid) }));
+    let deleted = Some(json!({ "deletionTimestamp": "2026-01-01T00:00:00Z" }));
+    let (owned, orphaned) = (controller("StatefulSet", "3"), json!([]));
+
+    #[rustfmt::skip]
+    let cases = [
+        ("the node owns the StatefulSet",       owned_by(labels::KIND, "1"), &owned,    false),
+        ("the node was created again",          owned_by(labels::KIND, "0"), &owned,    true),
+        ("another kind owns the StatefulSet",   owned_by("Release", "0"),    &owned,    false),
+        ("the StatefulSet has no owner",        Some(json!({})),             &owned,    false),
+        ("the StatefulSet is being deleted",    deleted,                     &owned,    true),
+        ("the StatefulSet is gone",             None,                        &owned,    true),
+        ("the pod outlives it as an orphan",    None,                        &orphaned, false),
+    ];
+    for (case, set_metadata, pod_owners, expected) in cases {
+        let node = node(&json!({ "seedSecretRef": "seed" }));
+        let set: Option<StatefulSet> =
+            set_metadata.map(|metadata| serde_json::from_value(json!({ "metadata": metadata })).unwrap());
+        let pod = serde_json::from_value(json!({
+            "metadata": { "ownerReferences": pod_owners },
+            "status": { "conditions": [{ "type": "Ready", "status": "True" }] },
+        }));
+
+        let validator = to_validator(&node, "", set.as_ref(), Some(&pod.unwrap())).unwrap();
+
+        assert!(validator.is_voting(), "{case}");
+        assert_eq!(validator.is_about_to_go(), expected, "{case}");
+    }
+}
+
 #[test]
 fn ipv4_address_is_chosen_from_dual_stack_pod() {
     let status = |json: Value| serde_json::from_value(json).unwrap();

@@ -460,7 +460,7 @@ fn presence(
     if !validator.is_wanted() {
         return Presence::Gone;
     }
-    // A pod is about to go if its StatefulSet has changed, so that Kubernetes may replace the pod at any moment.
+    // A pod is about to go if Kubernetes may replace it at any moment.
     if validator.is_voting() && !validator.is_about_to_go() && slots_in_use.iter().all(|slot| slot.uid != validator.uid)
     {
         return Presence::Voting;
