@@ -208,11 +208,7 @@ impl<'a> Scenario<'a> {
             }
             Step::Delete if may_leave => {
                 let number = self.random.one_of(&members)?;
-                self.model.allow_restart_of_all();
-                self.model.specs.remove(&number);
-                let node = format!("stellarnode/{}", Validators::name(number));
-                self.env.kubectl(&["delete", &node]).expect_success("delete");
-                self.model.record_manual_outage(&self.env, number);
+                self.delete_validator(number).await;
                 describe(&number)
             }
             Step::ChangePort => {
@@ -292,6 +288,25 @@ impl<'a> Scenario<'a> {
             change(spec);
         }
         self.model.apply(&self.env, &[number]);
+    }
+
+    /// Deletes a StellarNode, and waits for its StatefulSet to follow.
+    ///
+    /// In a new cluster, the garbage collector needs up to half a minute to learn of the kind StellarNode. A later step
+    /// could replace the pod in that time, and the operator would be blamed when the collector deletes the new one.
+    async fn delete_validator(&mut self, number: usize) {
+        self.model.allow_restart_of_all();
+        self.model.specs.remove(&number);
+
+        let name = Validators::name(number);
+        let node = format!("stellarnode/{name}");
+        self.env.kubectl(&["delete", &node]).expect_success("delete");
+        self.model.record_manual_outage(&self.env, number);
+
+        wait_for("the StatefulSet to be garbage-collected", DEFAULT_TIMEOUT, async || {
+            self.env.get(&format!("statefulset/{name}")).is_none().then_some(())
+        })
+        .await;
     }
 
     fn delete_pods(&mut self, numbers: &[usize]) {
