@@ -178,7 +178,7 @@ fn readiness_comes_from_core_container_only_in_operator_built_pods() {
     }
 }
 
-/// The garbage collector can lag. If such a pod counted as a voter, a second validator could restart just before it goes.
+/// If such a pod counted as a voter, a second validator could restart just before the garbage collector deletes it.
 #[test]
 fn voting_pod_is_about_to_go_once_its_owner_is_deleted() {
     let controller = |kind: &str, uid: &str| {
