@@ -194,7 +194,7 @@ impl SorobanLimitsArgs {
             "Uploading the proposed settings from Stellar account {}. This takes four ledgers.",
             seed.public_key()
         )?;
-        let key = group.propose(&seed, &upgrade).await?;
+        let key = group.propose(&seed, &upgrade, out).await?;
 
         writeln!(
             out,

@@ -1,8 +1,13 @@
 //! Stores proposed Soroban settings on the ledger, so that the validators can vote for them.
 //!
 //! stellar-core builds and signs a series of transactions, the [`Proposal`], and this module submits them in order.
-//! `seed` belongs to the paying account. Every command runs in the container of a voting validator. The loops here have
-//! no time limit of their own, because `--timeout` covers the whole run.
+//! `seed` belongs to the paying account. Every command runs in the container of a voting validator. An upload that
+//! stalls is repeated until `--timeout` ends the whole run.
+
+use std::io::Write;
+use std::time::Duration;
+
+use tokio::time::timeout;
 
 use super::responses::Proposal;
 use super::{Group, LimitsError, POLL_INTERVAL};
@@ -11,22 +16,22 @@ use crate::transactions::{Envelope, SubmitStatus};
 use crate::util::http::client::encode_query_value;
 use crate::util::text::truncate;
 
+/// How long an upload may take after its first transaction: twice the time of four ledgers while a validator is absent.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(80);
+
 impl Group {
     /// Stores the proposed settings (`upgrade`, as XDR) on the ledger, and returns their settings key.
-    pub(super) async fn propose(&self, seed: &Seed, upgrade: &str) -> Result<String, LimitsError> {
-        let Proposal { rest, key, .. } = self.start_proposal(seed, upgrade).await?;
-        for transaction in &rest {
-            // Each sequence number becomes valid only after the previous transaction has been applied.
-            while self.submit(transaction).await? != SubmitStatus::Accepted {
-                tokio::time::sleep(POLL_INTERVAL).await;
+    ///
+    /// An accepted transaction may never be applied, because a validator loses its queue when it restarts. Another
+    /// client of the account may also take the next sequence number. Either way, only a new proposal helps.
+    pub(super) async fn propose(&self, seed: &Seed, upgrade: &str, out: &mut dyn Write) -> Result<String, LimitsError> {
+        loop {
+            let proposal = self.start_proposal(seed, upgrade).await?;
+            match timeout(UPLOAD_TIMEOUT, self.finish_proposal(&proposal)).await {
+                Ok(result) => return result.map(|()| proposal.key),
+                Err(_) => writeln!(out, "The proposal has not reached the ledger. Uploading it again.")?,
             }
         }
-
-        // Wait until stellar-core can read the proposed settings from the ledger.
-        let command = format!("dumpproposedsettings?blob={}", encode_query_value(&key));
-        self.poll_until(&command, |response| response.contains("ConfigSettingsEntries"))
-            .await?;
-        Ok(key)
     }
 
     /// Builds the transactions and submits the first. Starts again if another client has used the account meanwhile.
@@ -51,6 +56,20 @@ impl Group {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Submits the remaining transactions, and waits until stellar-core can read the proposed settings from the ledger.
+    async fn finish_proposal(&self, proposal: &Proposal) -> Result<(), LimitsError> {
+        for transaction in &proposal.rest {
+            // Each sequence number becomes valid only after the previous transaction has been applied.
+            while self.submit(transaction).await? != SubmitStatus::Accepted {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }
+
+        let command = format!("dumpproposedsettings?blob={}", encode_query_value(&proposal.key));
+        self.poll_until(&command, |response| response.contains("ConfigSettingsEntries"))
+            .await
     }
 
     /// Submits a transaction, retrying while the account has another transaction pending. The result is either

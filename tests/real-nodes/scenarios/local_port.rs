@@ -49,3 +49,19 @@ async fn soroban_limits_restarts_no_pod_and_forward_serves_rpc_locally() {
         "a request waits for the next pod"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soroban_limits_uploads_again_after_a_transaction_is_lost() {
+    if std::env::var_os("STELLAR_CORE_IMAGE").is_some() {
+        return println!("skipped: a lost transaction: only the stand-in can be told to lose one");
+    }
+    let network = Network::with_servers("--throwaway --validators=1").await;
+    network.apply();
+    network.run_checked("wait --timeout=7m");
+    network.kubectl("exec validator-1-0 -c stellar-core -- curl -s http://127.0.0.1:11626/losenexttx");
+
+    let (has_succeeded, output) = network.run("soroban-limits --timeout=4m");
+
+    assert!(has_succeeded && output.contains("limits are raised"));
+    assert_eq!(output.matches("Uploading it again").count(), 1);
+}

@@ -30,6 +30,8 @@ type account struct {
 type accounts struct {
 	networkID [32]byte
 	byKey     map[string]*account
+	// losesNext is whether the next valid transaction is accepted and then lost, as a restart loses stellar-core's queue.
+	losesNext bool
 }
 
 type transaction struct {
@@ -46,7 +48,7 @@ func newAccounts(c *config) *accounts {
 		// The open root of a throwaway network has been used before, so a client must find its number.
 		root.sequence = 1
 	}
-	return &accounts{c.networkID, map[string]*account{publicKey(ed25519.NewKeyFromSeed(c.networkID[:])): root}}
+	return &accounts{networkID: c.networkID, byKey: map[string]*account{publicKey(ed25519.NewKeyFromSeed(c.networkID[:])): root}}
 }
 
 // submit answers `/tx`. It checks a transaction in stellar-core's order, and applies it at once.
@@ -66,6 +68,9 @@ func (a *accounts) submit(blob string, ledger uint32) string {
 		return refusal(txBadAuth)
 	case slices.Contains(tx.creates, tx.source):
 		return refusal(txFailed)
+	case a.losesNext:
+		a.losesNext = false
+		return `{"status":"PENDING"}` + "\n"
 	}
 	source.sequence, source.usedIn, source.locked = tx.sequence, ledger, tx.locks
 	for _, key := range tx.creates {

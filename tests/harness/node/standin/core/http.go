@@ -37,6 +37,11 @@ func (n *node) serve(listener net.Listener) error {
 		blob, _ := q.get("blob")
 		return accounts.submit(blob, n.s.LCL.Seq)
 	})
+	// Only for tests: stellar-core has no such command.
+	command("losenexttx", func(query) string {
+		accounts.losesNext = true
+		return ""
+	})
 	command("dumpproposedsettings", proposedSettings)
 	command("sorobaninfo", n.sorobanInfo)
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
