@@ -39,12 +39,10 @@ pub struct Limits {
     pub answer_time: Duration,
     /// The time limit for the TLS handshake.
     pub handshake: Duration,
-    /// The time limit from the handshake to the end of the first request's headers.
-    pub first_request: Duration,
-    /// The time limit from one request to the end of the next request's headers.
+    /// The time limit from the handshake, or from one request, to the end of the next request's headers.
     ///
-    /// An API server closes an idle connection after 90 seconds. If the webhook closed the connection first, a request
-    /// that had just been sent could fail.
+    /// An API server keeps an idle connection for 90 seconds, even one that it has never used. If the webhook closed
+    /// the connection first, a request that had just been sent could fail.
     pub idle: Duration,
     /// The time limit for the client to send the request body.
     pub body_time: Duration,
@@ -72,7 +70,6 @@ impl Default for Limits {
             queue: Duration::from_secs(1),
             answer_time: Duration::from_secs(5),
             handshake: Duration::from_secs(5),
-            first_request: Duration::from_secs(10),
             idle: Duration::from_secs(120),
             body_time: Duration::from_secs(5),
         }

@@ -177,7 +177,7 @@ impl HttpsServer {
             .map_err(ServerError::Serve)?
             .acceptor(acceptor)
             .handle(handle.clone())
-            .first_request_timeout(self.limits.first_request)
+            .first_request_timeout(self.limits.idle)
             .accept_error_handler(|client, error| {
                 debug!(?client, %error, "failed to accept a connection to the webhook");
             })

@@ -8,7 +8,7 @@ use std::time::Duration;
 use stellar_k8s::webhook::limits::Limits;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::{incomplete_post, post};
 use crate::server::Server;
@@ -34,7 +34,7 @@ async fn slow_body_times_out() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_headers_time_out() {
     let server = Server::start(Limits {
-        first_request: SHORT_TIMEOUT,
+        idle: SHORT_TIMEOUT,
         ..Limits::default()
     });
     let mut client = server.connect().await;
@@ -61,7 +61,6 @@ async fn connection_without_a_handshake_is_closed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_timeout_closes_a_connection_only_after_its_requests_stop() {
     let server = Server::start(Limits {
-        first_request: SHORT_TIMEOUT,
         idle: Duration::from_secs(1),
         ..Limits::default()
     });
@@ -73,6 +72,17 @@ async fn idle_timeout_closes_a_connection_only_after_its_requests_stop() {
     }
 
     client.wait_until_closed().await;
+}
+
+/// In a burst of reviews, an API server opens more connections than it needs, and keeps the unused ones for later.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unused_connection_serves_a_late_first_request() {
+    let server = Server::start(Limits::default());
+    let mut client = server.connect().await;
+
+    sleep(Duration::from_secs(12)).await;
+
+    assert_eq!(client.post("/mutate", b"{}").await.unwrap().status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
