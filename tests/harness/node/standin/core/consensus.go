@@ -280,13 +280,30 @@ func (n *node) choice(b *ballot) value {
 
 // leader returns whose proposal counts in a round: a random one in the first two, each in turn after that.
 func (n *node) leader(slot uint32, round int) string {
-	members := append(n.c.quorum.members(), n.c.id)
-	slices.Sort(members)
-	members = slices.Compact(members)
+	members := n.transitiveQuorum()
 	seed := fmt.Sprintf("%d %d", slot, min(round, 2))
 	sum := sha256.Sum256([]byte(seed))
 	index := binary.BigEndian.Uint32(sum[:]) + uint32(max(0, round-2))
 	return members[index%uint32(len(members))]
+}
+
+// transitiveQuorum returns this node and all that it trusts, directly or through others, in order. Nodes that depend on
+// each other get the same list, and so the same leaders, even if their quorum sets differ.
+func (n *node) transitiveQuorum() []string {
+	members := append(n.c.quorum.members(), n.c.id)
+	for i := 0; i < len(members); i++ {
+		one := n.statements[members[i]]
+		if one == nil {
+			continue
+		}
+		for _, id := range one.QSet.members() {
+			if !slices.Contains(members, id) {
+				members = append(members, id)
+			}
+		}
+	}
+	slices.Sort(members)
+	return slices.Compact(members)
 }
 
 // close makes a ledger the last closed one. The caller saves.
