@@ -110,8 +110,11 @@ async fn restart_waits_for_an_open_budget_that_the_cache_shows_as_closed() {
     assert_eq!(pod_template(&env, "validator-1"), template);
 
     proxy.set_handler(|_| RequestAction::Pass);
+    wait_for("validator-1 to have a new template", DEFAULT_TIMEOUT, async || {
+        (pod_template(&env, "validator-1") != template).then_some(())
+    })
+    .await;
     wait_for_reason(&env, "validator-1", "UpdatePending", "UpToDate").await;
-    assert_ne!(pod_template(&env, "validator-1"), template);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -99,13 +99,18 @@ async fn refused_budget_is_quoted_until_the_policy_allows_the_restart() {
         wait_for_message(&env, name, "WritesAccepted", "PodDisruptionBudget stellar-peers").await;
         wait_for_message(&env, name, "Stalled", MESSAGE).await;
     }
-    assert!(run_operator(&env, &["peers"]).contains(MESSAGE));
+    let peers = run_operator(&env, &["peers"]);
+    assert!(peers.contains(MESSAGE), "{peers}");
     assert_eq!(env.recorder().history().pod_counts(), pod_counts);
 
     drop(policy);
     wait_for_no_condition(&env, "validator-2", "WritesAccepted").await;
     wait_for_reason(&env, "validator-1", "UpdatePending", "UpToDate").await;
-    assert_ne!(env.recorder().history().pod_counts(), pod_counts);
+    // The condition is about the template. Kubernetes replaces the pod later.
+    wait_for("validator-1 to have a new pod", DEFAULT_TIMEOUT, async || {
+        (env.recorder().history().pod_counts()["validator-1"] > pod_counts["validator-1"]).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
